@@ -1,12 +1,15 @@
 //! The rule of joining: boards pair until their ring is confirmed, and wait for the owner after
 //! that.
 
+use std::collections::BTreeSet;
+
 use roundel_base::activity::Activity;
 use roundel_base::call::{Call, LeaveMode, Reply};
 use roundel_base::id::Id;
 use roundel_base::internal::InternalCall;
 use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
 
+use crate::contents::read_files;
 use crate::driver::World;
 use crate::key::{current_kid, is_one_ring};
 use crate::owner::credential;
@@ -85,11 +88,11 @@ fn boards_that_were_tried_alone_join_with_their_keys_and_files() {
         for index in 0..3 {
             assert_eq!(world.get(2, &format!("key{index}")).unwrap(), "\"1\"");
             assert_eq!(world.get(2, &format!("strong/{index}")).unwrap(), "\"1\"");
-            assert_eq!(
-                file::get(&mut world, 0, &format!("file{index}")),
-                Ok(index as u64)
-            );
         }
+        let files = read_files(&mut world, 0).unwrap();
+        let ids = files.values().flat_map(|it| it.values().copied());
+        assert_eq!(BTreeSet::from_iter(ids), BTreeSet::from([0, 1, 2]));
+        assert!(files.len() == 3 && files.contains_key("abc"), "{files:?}");
         confirm(&mut world, 2);
         assert_ne!(current_kid(&world, 2), kid);
     }
@@ -146,6 +149,7 @@ fn rebooted_pair_is_reported_on_both_sides_and_accepted_in_one_step() {
         world.request(0, Call::Accept { id }).unwrap();
     }
     world.converge(&all(4), SECOND * 10);
+    world.run_for(SECOND);
     assert_eq!(world.get(1, "brought").unwrap(), "\"1\"");
     for index in 0..4 {
         assert_eq!(world.counter(index, COUNTER_BOARDS_WAITING), 0);

@@ -2,6 +2,7 @@
 //!
 //! No board may ever hold a confirmed ring's key that the owner has not seen or accepted. Once the
 //! network is whole, the unconfirmed boards must be one ring, and no acknowledged write is lost.
+//! Clients also change a few files and keys, and each change may take only what its own ring has.
 //! A board with an outdated store first waits the grace time for a former ring with another key.
 //!
 //! `ROUNDEL_SEEDS` sets the number of seeds and `ROUNDEL_FIRST_SEED` the first. `ROUNDEL_LONG=1`
@@ -11,14 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
 use std::time::Duration;
 
-use roundel_base::call::{Call, Consistency, HealthProblem};
+use roundel_base::call::{Call, Consistency, Event, HealthProblem};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
+use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_security::hex;
 use roundel_security::key::Kid;
 
 use crate::SECOND;
+use crate::contents::{Change, attempt, read_files, read_keys};
 use crate::driver::World;
 use crate::joining::waiting;
 use crate::key::current_kid;
@@ -40,28 +43,40 @@ struct Home {
     /// The boards that the owner has seen at a confirmation, or has accepted.
     approved: BTreeSet<Id>,
     acknowledged: Vec<String>,
+    /// The acknowledged puts that no change in their ring has followed, with their contents.
+    contents: Vec<(Change, u64, BTreeSet<ClusterId>)>,
+    /// The last ring of each card, and the number of events that show it.
+    last_rings: (BTreeMap<usize, ClusterId>, usize),
+}
+
+/// Returns boards without a key file, whose identities and random choices follow from the seed.
+pub fn seeded_world(seed: u64) -> (World, Rng) {
+    let lines = include_str!("../sim/identity.txt").lines().cycle();
+    let lines = lines.skip(seed as usize % 48).take(BOARDS + STEPS);
+    let mut keys = Vec::from_iter(lines.map(|it| hex::decode::<138>(it).unwrap().to_vec()));
+    let spare_identities = keys.split_off(BOARDS);
+    let mut world = World::with_keys(&keys);
+    (world.key, world.spare_identities) = (None, spare_identities);
+    let mut rng = seeded([9; 32], seed);
+    for node in &mut world.nodes {
+        // This seeds the board's keys and ring ids.
+        node.incarnation = rng.random_range(0..1 << 32);
+        node.store_delay = Duration::from_millis(rng.random_range(1..30));
+    }
+    (world, rng)
 }
 
 impl Home {
     fn new(seed: u64) -> Self {
-        let lines = include_str!("../sim/identity.txt").lines().cycle();
-        let lines = lines.skip(seed as usize % 48).take(BOARDS + STEPS);
-        let mut keys = Vec::from_iter(lines.map(|it| hex::decode::<138>(it).unwrap().to_vec()));
-        let spare_identities = keys.split_off(BOARDS);
-        let mut world = World::with_keys(&keys);
-        (world.key, world.spare_identities) = (None, spare_identities);
-        let mut rng = seeded([9; 32], seed);
-        for node in &mut world.nodes {
-            // This seeds the board's keys and ring ids.
-            node.incarnation = rng.random_range(0..1 << 32);
-            node.store_delay = Duration::from_millis(rng.random_range(1..30));
-        }
+        let (world, rng) = seeded_world(seed);
         Home {
             world,
             rng,
             cards: BTreeMap::new(),
             approved: BTreeSet::new(),
             acknowledged: Vec::new(),
+            contents: Vec::new(),
+            last_rings: Default::default(),
         }
     }
 
@@ -74,6 +89,8 @@ impl Home {
         let done = match self.rng.random_range(0..20) {
             0..10 if !self.cards.contains_key(&at) && self.cards.contains_key(&other) => {
                 world.clone_card(other, at);
+                let ring = self.last_rings.0.get(&other).copied();
+                self.last_rings.0.extend(ring.map(|it| (at, it)));
                 self.cards.insert(at, self.cards[&other].clone());
                 format!("clone {other} to")
             }
@@ -103,6 +120,7 @@ impl Home {
                 "heal, and announce".into()
             }
             10 => format!("confirm ({})", self.confirm(at)),
+            13.. => self.change(at, number as u64 + 1),
             _ => {
                 let key = format!("key{number}");
                 let put = Call::Put {
@@ -119,6 +137,50 @@ impl Home {
         let most = [10, 500, 6_000][self.rng.random_range(0..3)];
         let pause = Duration::from_millis(self.rng.random_range(0..most));
         self.run_for(pause);
+    }
+
+    fn change(&mut self, at: usize, id: u64) -> String {
+        let (change, before) = (Change::draw(&mut self.rng), self.ring_of(at));
+        let is_done = change.apply(&mut self.world, at, id);
+        // The board may change its ring meanwhile, and a change that fails may take effect.
+        let rings = BTreeSet::from_iter(before.into_iter().chain(self.ring_of(at)));
+        self.contents
+            .retain(|(put, _, known)| !change.takes(*put) || known.is_disjoint(&rings));
+        if is_done && matches!(change, Change::PutFile(..) | Change::PutKey(_)) {
+            self.contents.push((change, id, rings));
+        }
+        format!("{change:?} {id} ({is_done})")
+    }
+
+    /// Returns a card's last ring. A ring knows what the former rings of its boards have known.
+    fn ring_of(&mut self, at: usize) -> Option<ClusterId> {
+        let (rings, seen) = &mut self.last_rings;
+        for (board, event) in &self.world.events[*seen..] {
+            let (Event::Founded(ring) | Event::Joined(ring) | Event::Merged { survivor: ring, .. }) =
+                event
+            else {
+                continue;
+            };
+            let former = rings.insert(*board, *ring);
+            for (_, _, known) in &mut self.contents {
+                known.extend(former.filter(|it| known.contains(it)).map(|_| *ring));
+            }
+        }
+        *seen = self.world.events.len();
+        rings.get(&at).copied()
+    }
+
+    /// Returns a put that a board of the one ring lacks.
+    fn lost_content(&mut self, at: usize) -> Option<String> {
+        let Some(files) = read_files(&mut self.world, at) else {
+            return Some(format!("the files cannot be read at {at}"));
+        };
+        let keys = read_keys(&mut self.world, at);
+        let lost = self.contents.iter().find(|(put, id, _)| match put {
+            Change::PutKey(key) => !keys.contains(key),
+            _ => !files.values().flat_map(|it| it.values()).any(|it| it == id),
+        });
+        lost.map(|it| format!("{it:?} is lost at {at}: {files:?}"))
     }
 
     fn confirm(&mut self, at: usize) -> bool {
@@ -142,6 +204,7 @@ impl Home {
             ids.insert(self.world.nodes[*at].id);
         }
         self.world.run_for(time);
+        self.ring_of(0);
         let stored = |at: &usize| self.world.nodes[*at].storage.keyring.as_ref();
         let confirmed = self
             .cards
@@ -223,7 +286,9 @@ impl Home {
             .acknowledged
             .iter()
             .find(|key| !is_kept(&mut self.world, key));
-        lost.map(|key| format!("{key} is lost: {rings:?}"))
+        let lost = lost.map(|key| format!("{key} is lost: {rings:?}"));
+        let mut boards = rings.values().flatten().filter(|_| rings.len() == 1);
+        lost.or_else(|| boards.find_map(|at| self.lost_content(*at)))
     }
 
     /// Describes the boards, for a failed seed.
@@ -273,18 +338,11 @@ impl Home {
     }
 }
 
-/// Sends a call, which gets no reply if the board restarts with a new identity.
 fn succeeds(world: &mut World, at: usize, call: Call) -> bool {
-    let id = world.call(at, call);
-    let reply = (0..6_000).find_map(|_| {
-        world.run_for(Duration::from_millis(1));
-        world.reply(id)
-    });
-    reply.is_some_and(|it| it.is_ok())
+    attempt(world, at, call).is_some_and(|it| it.is_ok())
 }
 
 fn run(seed: u64) {
-    println!("seed {seed}");
     let mut home = Home::new(seed);
     (0..STEPS).for_each(|number| home.step(number));
     home.world.heal();
@@ -303,21 +361,30 @@ fn run(seed: u64) {
     home.accept_all();
 }
 
-#[test]
-fn unconfirmed_boards_become_one_ring_and_only_approved_ones_get_a_confirmed_key() {
+/// Runs the seeds that the environment selects.
+pub fn run_seeds(saved: &[u64], run: fn(u64)) {
     let number = |name| std::env::var(name).ok()?.parse().ok();
     let count = std::env::var_os("ROUNDEL_LONG").map_or(SEEDS, |_| SEEDS_LONG);
     let (first, count) = (
         number("ROUNDEL_FIRST_SEED").unwrap_or(0),
         number("ROUNDEL_SEEDS").unwrap_or(count),
     );
-    let saved = SAVED_SEEDS
-        .into_iter()
+    let saved = saved
+        .iter()
+        .copied()
         .filter(|_| number("ROUNDEL_SEEDS").is_none());
     let seeds = (first..first + count).chain(saved);
-    let failed = Vec::from_iter(seeds.filter(|seed| catch_unwind(|| run(*seed)).is_err()));
+    let failed = Vec::from_iter(seeds.filter(|seed| {
+        println!("seed {seed}");
+        catch_unwind(|| run(*seed)).is_err()
+    }));
     assert!(
         failed.is_empty(),
         "replay with ROUNDEL_SEEDS=1 ROUNDEL_FIRST_SEED=N: {failed:?}"
     );
+}
+
+#[test]
+fn unconfirmed_boards_become_one_ring_and_only_approved_ones_get_a_confirmed_key() {
+    run_seeds(&SAVED_SEEDS, run);
 }
