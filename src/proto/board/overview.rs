@@ -16,6 +16,11 @@ impl Board {
         self.strong.replica()
     }
 
+    /// Returns the address that this board announces.
+    pub fn endpoint(&self) -> roundel_base::endpoint::SocketAddr {
+        self.cx.settings.endpoint
+    }
+
     pub(super) fn overview(&mut self) -> Reply {
         let (predecessor, successors) = self.own_pointers();
         let roster = self

@@ -16,6 +16,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
+#[doc(hidden)]
+pub mod scope;
 pub mod search;
 pub(super) mod socket;
 mod worker;

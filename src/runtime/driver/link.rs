@@ -3,6 +3,7 @@
 use tokio::net::TcpStream;
 
 use super::Driver;
+use crate::discovery::scope;
 use crate::door::FrameConnection;
 use crate::reception::Slot;
 use crate::stream::{self, StreamEvent};
@@ -90,7 +91,11 @@ impl Driver {
 
     pub(super) fn run_link_command(&mut self, command: LinkCommand) {
         match command {
-            LinkCommand::Open(id, to) => {
+            LinkCommand::Open(id, mut to) => {
+                if scope::is_missing(to) {
+                    // Boards announce no scope, so assume the link of this board's own address.
+                    to = scope::complete(to, scope::of_own(self.board.endpoint().ip()));
+                }
                 self.writers
                     .insert(id, stream::open(id, to, self.stream_events.clone()));
             }
