@@ -37,8 +37,10 @@ pub struct Args {
 /// # Errors
 /// Fails if the address is invalid, no board is found or the call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let sponsor = target::resolve(&args.address).await?;
+    // An invalid address is reported before the search for a board.
+    target::look_up(&args.address).await?;
     let client = target::connect(&args.client).await?;
+    let sponsor = target::resolve_for(&args.address, client.address()).await?;
     let mut client = client.with_answer_time_max(JOIN_TIMEOUT);
     let params = json!({"sponsoring_node": sponsor.to_string()});
     let call = client.call("join_ring", &params);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::client::{rings, target};
+use super::client::{rings, target, zone};
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped, note, table};
 use roundel_base::endpoint::Name;
@@ -77,7 +77,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         vec![
             escaped(&board.cluster),
             board.id.short(),
-            format!("http://{}", board.address),
+            format!("http://{}", zone::in_url(board.address)),
             escaped(&format!("{:.8}", ring.as_deref().unwrap_or("-"))),
         ]
     });

@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
+use crate::discovery::scope;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 
@@ -136,7 +137,7 @@ impl Connection {
         Request::builder()
             .method(method)
             .uri(path)
-            .header(HOST, self.to.to_string())
+            .header(HOST, scope::with(self.to, 0).to_string())
             .header(ACCEPT, "*/*")
     }
 

@@ -6,8 +6,10 @@ use serde_json::{Value, json};
 
 use super::rpc::Client;
 use super::shape::{self, ClusterState, NodeState};
+use super::zone;
 use crate::failure::Failure;
 use crate::output::out::{escaped, note};
+use roundel_runtime::discovery::scope;
 
 /// Returns the result of `get_failover`, which is null for an older board or a limited token.
 pub(crate) async fn failover(client: &mut Client) -> Value {
@@ -42,7 +44,13 @@ pub(crate) async fn of_ring_or(client: &mut Client, board: SocketAddr) -> String
             name.unwrap_or_default()
         ));
     }
-    board.to_string()
+    if scope::of(board) != 0 {
+        note(
+            "this link-local address names a network interface of this machine, after the %25. On \
+             another machine, use the name of that one's interface. Browsers cannot open it",
+        );
+    }
+    zone::in_url(board)
 }
 
 /// Returns the host and port at which other machines reach the ring.
@@ -50,17 +58,16 @@ pub(crate) async fn for_others(client: &mut Client) -> Result<String, Failure> {
     let mut address = client.address();
     if address.ip().is_loopback() {
         let node: NodeState = client.call_as("get_node_state", &json!({})).await?;
-        let announced = shape::address(node.addr.as_deref(), node.port);
-        address = announced.and_then(|it| it.parse().ok()).unwrap_or(address);
+        address = shape::endpoint(node.addr.as_deref(), node.port).unwrap_or(address);
     }
     Ok(of_ring_or(client, address).await)
 }
 
 /// Returns the start of a ring's URLs. A private ring serves other machines only over TLS.
 pub(crate) fn origin(address: &str, is_private: bool) -> String {
-    let is_local = address
-        .parse()
-        .is_ok_and(|it: SocketAddr| it.ip().to_canonical().is_loopback());
+    let parsed = address.parse::<SocketAddr>().ok();
+    let is_local = parsed.is_some_and(|it| it.ip().to_canonical().is_loopback());
+    let address = parsed.map_or_else(|| address.to_owned(), zone::in_url);
     format!(
         "http{}://{address}",
         if is_private && !is_local { "s" } else { "" }

@@ -4,7 +4,7 @@
 //! from the voters replies late. Calls are therefore hedged: when a reply is overdue, the request
 //! is sent to the other boards too. The client only moves to a board that has replied.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -121,9 +121,7 @@ impl Fleet {
         nodes.sort_by_key(|node| !node.alive);
         self.addresses.truncate(1);
         for node in nodes {
-            let host: Option<IpAddr> = node.addr.as_deref().and_then(|host| host.parse().ok());
-            let address = host.zip(node.port).map(SocketAddr::from);
-            if let Some(address) = address.filter(|it| !self.addresses.contains(it)) {
+            if let Some(address) = node.endpoint().filter(|it| !self.addresses.contains(it)) {
                 self.addresses.push(address);
             }
         }

@@ -184,7 +184,7 @@ impl Login {
         let announced = Vec::from_iter(state.cluster.nodes.iter().filter_map(|node| {
             Some(Board {
                 id: node.hash.parse().ok()?,
-                address: node.address()?.parse().ok()?,
+                address: node.endpoint()?,
             })
         }));
         let is_member = |board: &&Board| announced.iter().any(|it| it.id == board.id);

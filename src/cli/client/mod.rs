@@ -6,6 +6,7 @@
 //! | [`rpc`], [`tls`], [`credential`] | JSON-RPC over HTTP; TLS; authentication |
 //! | [`fleet`], `feed` | failover to another board of the ring; the changes of a watch |
 //! | `login` | the stored boards and token |
+//! | `zone` | the interfaces of link-local IPv6 addresses |
 //! | [`shape`], [`pages`] | the types of results; pagination |
 
 pub(crate) mod address;
@@ -21,3 +22,4 @@ pub mod rpc;
 pub mod shape;
 pub mod target;
 pub mod tls;
+pub(crate) mod zone;

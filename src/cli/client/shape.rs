@@ -2,8 +2,12 @@
 //!
 //! Members that no verb needs are ignored, so that a newer board can add more.
 
+use std::net::SocketAddr;
+
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
+
+use super::zone;
 
 /// A reference to a board in the result of a lookup.
 #[derive(Clone, Debug, Deserialize)]
@@ -436,6 +440,11 @@ impl Node {
         address(self.addr.as_deref(), self.port)
     }
 
+    /// Returns the address at which this machine reaches the board.
+    pub(crate) fn endpoint(&self) -> Option<SocketAddr> {
+        endpoint(self.addr.as_deref(), self.port)
+    }
+
     /// Returns the board's name, or its shortened id if it has none.
     pub fn label(&self) -> String {
         self.name.clone().unwrap_or_else(|| short(&self.hash))
@@ -449,13 +458,21 @@ impl NodeRef {
     }
 }
 
-/// Formats `ip:port`, with brackets around an IPv6 address.
+/// Formats `ip:port`, with brackets around an IPv6 address. A link-local one gets the name of
+/// this machine's interface.
 pub fn address(addr: Option<&str>, port: Option<u16>) -> Option<String> {
-    let (addr, port) = (addr?, port?);
-    Some(match addr.parse() {
-        Ok(ip) => std::net::SocketAddr::new(ip, port).to_string(),
-        Err(_) => format!("{addr}:{port}"),
+    Some(match endpoint(addr, port) {
+        Some(endpoint) => zone::display(endpoint),
+        None => format!("{}:{}", addr?, port?),
     })
+}
+
+/// Returns a reported address in the form in which this machine can connect to it.
+pub(crate) fn endpoint(addr: Option<&str>, port: Option<u16>) -> Option<SocketAddr> {
+    Some(zone::of_reported(SocketAddr::new(
+        addr?.parse().ok()?,
+        port?,
+    )))
 }
 
 /// Shortens an id to 8 characters for display.

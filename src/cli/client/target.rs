@@ -5,7 +5,7 @@
 //! login or the cluster key selects one. Otherwise the user has to choose.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Once;
 use std::time::Duration;
 
@@ -18,11 +18,13 @@ pub use super::rings::{Found, choose};
 use super::rpc::Client;
 use super::shape::ClusterState;
 use super::tls::Tls;
+use super::zone;
 use crate::failure::{Failure, Kind};
 use crate::output::out::note;
 use roundel_base::id::Id;
 use roundel_config::valid::PORT_DEFAULT;
-use roundel_runtime::discovery::search;
+use roundel_runtime::discovery::scope;
+use roundel_runtime::discovery::search::search_with_scopes;
 use roundel_wire::description::RING_NODE;
 use roundel_wire::ssdp::Target;
 
@@ -146,12 +148,40 @@ fn client_anew(args: &ClientArgs, address: SocketAddr) -> Result<Client, Failure
 
 /// Resolves an IP address or a host name, with or without a port, or an HTTP or HTTPS URL.
 ///
+/// A link-local IPv6 address needs an interface, as in `fe80::1%eth0`, unless only one fits.
+///
 /// # Errors
-/// A usage error for invalid syntax; a general failure for a name that does not resolve.
+/// A usage error for invalid syntax or a missing interface; a general failure for a name that does
+/// not resolve.
 pub async fn resolve(text: &str) -> Result<SocketAddr, Failure> {
+    let (address, zone) = look_up(text).await?;
+    let address = match zone {
+        Some(zone) => zone::apply(address, zone)?,
+        None => scope::complete(address, None),
+    };
+    match scope::is_missing(address) {
+        true => Err(zone::missing(address)),
+        false => Ok(address),
+    }
+}
+
+/// Resolves an address as [`resolve`] does, for the board at `board` to connect to. A board on
+/// another machine has other interfaces, and chooses one itself.
+pub(crate) async fn resolve_for(text: &str, board: SocketAddr) -> Result<SocketAddr, Failure> {
+    let is_here = board.ip().to_canonical().is_loopback() || scope::of_own(board.ip()).is_some();
+    match look_up(text).await? {
+        (address, _) if !is_here => Ok(scope::with(address, 0)),
+        (address, Some(zone)) => zone::apply(address, zone),
+        (address, None) => Ok(address),
+    }
+}
+
+/// Returns the address, and the text after the `%` of an IPv6 one.
+pub(crate) async fn look_up(text: &str) -> Result<(SocketAddr, Option<&str>), Failure> {
     let (host, port) = split(text)?;
+    let (host, zone) = split_zone(host);
     if let Ok(ip) = host.parse::<IpAddr>() {
-        return Ok(SocketAddr::new(ip, port));
+        return Ok((SocketAddr::new(ip, port), zone));
     }
     let unknown = |why: String| {
         Failure::new(
@@ -164,7 +194,20 @@ pub async fn resolve(text: &str) -> Result<SocketAddr, Failure> {
     let mut addresses = tokio::net::lookup_host((host, port))
         .await
         .map_err(|error| unknown(format!(": {error}")))?;
-    addresses.next().ok_or_else(|| unknown(String::new()))
+    let address = addresses.next().ok_or_else(|| unknown(String::new()))?;
+    Ok((address, None))
+}
+
+fn split_zone(host: &str) -> (&str, Option<&str>) {
+    let parts = host.split_once('%');
+    parts.map_or((host, None), |(host, zone)| (host, Some(zone)))
+}
+
+/// Returns whether a host is an IPv6 address, with or without an interface.
+fn is_ipv6(host: &str) -> bool {
+    let (ip, zone) = split_zone(host);
+    let is_name = |it: &str| !it.is_empty() && !it.contains([':', '%', '[', ']', ' ']);
+    ip.parse::<Ipv6Addr>().is_ok() && zone.is_none_or(is_name)
 }
 
 /// Returns whether `node` is an HTTPS URL of another machine although no board is pinned. The
@@ -194,23 +237,28 @@ fn split(text: &str) -> Result<(&str, u16), Failure> {
         Failure::usage(
             format!("'{text}' is not a valid board address"),
             "use a host, HOST:PORT or a URL, such as kitchen.local, 192.168.1.20:38400, \
-             [fe80::1]:38400 or http://192.168.1.20:38400",
+             [fe80::1%eth0]:38400 or http://192.168.1.20:38400",
         )
     };
     let text = authority(text);
-    if text.parse::<std::net::Ipv6Addr>().is_ok() {
+    if is_ipv6(text) {
         return Ok((text, PORT_DEFAULT));
     }
     let (host, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((host, "")) => (host, None),
         Some((host, rest)) => (host, Some(rest.strip_prefix(':').ok_or_else(refused)?)),
+        // The name of an interface has no colon, so a port may follow it without brackets.
+        None if text.contains('%') => {
+            let (host, port) = text.rsplit_once(':').ok_or_else(refused)?;
+            (host, Some(port))
+        }
         None => match text.split_once(':') {
             Some((host, port)) => (host, Some(port)),
             None => (text, None),
         },
     };
     let legal = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
-    if host.is_empty() || !host.chars().all(legal) {
+    if host.is_empty() || !(host.chars().all(legal) || is_ipv6(host)) {
         return Err(refused());
     }
     let port = match port {
@@ -227,7 +275,7 @@ fn split(text: &str) -> Result<(&str, u16), Failure> {
 /// # Errors
 /// Fails if an interface cannot be used.
 pub async fn discover(interfaces: &[String], cluster: Option<&str>) -> Result<Vec<Found>, Failure> {
-    let result = search(interfaces, &Target::urn(RING_NODE), SEARCH_TIME).await;
+    let result = search_with_scopes(interfaces, &Target::urn(RING_NODE), SEARCH_TIME).await;
     let replies = result.map_err(|error| {
         Failure::new(
             Kind::Failed,
@@ -237,14 +285,14 @@ pub async fn discover(interfaces: &[String], cluster: Option<&str>) -> Result<Ve
         .transient()
     })?;
     let mut boards: BTreeMap<(String, Id), Found> = BTreeMap::new();
-    for reply in replies {
+    for (reply, address) in replies {
         let (Some(cluster), Some(id)) = (reply.cluster, reply.node) else {
             continue;
         };
         let found = Found {
             id,
             cluster: cluster.to_string(),
-            address: reply.location.address(),
+            address,
         };
         boards.entry((found.cluster.clone(), id)).or_insert(found);
     }
@@ -293,6 +341,19 @@ mod tests {
     }
 
     #[test]
+    fn ipv6_address_may_name_an_interface() {
+        for (text, host, port) in [
+            ("fe80::1%eth0", "fe80::1%eth0", 38_400),
+            ("fe80::1%eth0:7", "fe80::1%eth0", 7),
+            ("[fe80::1%eth0.5]", "fe80::1%eth0.5", 38_400),
+            ("[fe80::1%2]:7", "fe80::1%2", 7),
+            ("http://[fe80::1%25eth0]:7/a%20b", "fe80::1%25eth0", 7),
+        ] {
+            assert_eq!(split(text).unwrap(), (host, port), "{text}");
+        }
+    }
+
+    #[test]
     fn url_is_reduced_to_host_and_port() {
         for (url, host, port) in [
             ("http://10.0.0.1:38401", "10.0.0.1", 38_401),
@@ -325,6 +386,12 @@ mod tests {
             "a:0",
             "a b:5",
             "[::1]x",
+            "fe80::1%",
+            "[fe80::1%]:5",
+            "[fe80::1%a%b]",
+            "fe80::1%eth0:x",
+            "10.0.0.1%eth0",
+            "a%eth0:5",
             "ftp://a:5",
             "http://",
             "http:///path",

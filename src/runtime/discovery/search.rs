@@ -17,6 +17,7 @@ use futures_core::Stream;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
 
+use super::scope;
 use super::socket::{open_own, poll_datagram};
 use crate::interface;
 use roundel_base::endpoint::Name;
@@ -81,18 +82,48 @@ pub async fn search(
     let deadline = Instant::now() + wait;
     let mut found = Collected::default();
     if interfaces.is_empty() && primary_address().is_some() {
-        search_primary(target, wait, &mut |item| found.add(item)).await;
+        search_primary(target, wait, &mut |item| found.add(item, 0)).await;
     } else {
-        let mut on_response = |from: SocketAddr, bytes: &[u8]| {
-            if let Ok(Message::Answer(answer)) = Message::parse(bytes)
-                && answer.location.address().ip() == from.ip()
-            {
-                found.add(answer.into());
-            }
-            ControlFlow::Continue(())
-        };
-        search_links(interfaces, target, deadline, &mut on_response).await?;
+        found
+            .search(open_links(interfaces)?, target, deadline)
+            .await;
     }
+    Ok(found.0.into_values().map(|it| it.0).collect())
+}
+
+/// Like [`search`], and also returns the address of each device with its scope, which a LOCATION
+/// cannot carry.
+///
+/// If the primary route leads to no device, the result has those with link-local IPv6 addresses on
+/// any interface. For example, a laptop has Wi-Fi, and a cable to a switch without a router.
+///
+/// # Errors
+/// As for [`search`].
+#[doc(hidden)]
+pub async fn search_with_scopes(
+    interfaces: &[String],
+    target: &Target,
+    wait: Duration,
+) -> io::Result<Vec<(Found, SocketAddr)>> {
+    let deadline = Instant::now() + wait;
+    let (mut routed, mut on_links) = (Collected::default(), Collected::default());
+    if interfaces.is_empty() && primary_address().is_some() {
+        let mut sockets = open_links(interfaces).unwrap_or_default();
+        sockets.retain(|it| Group::of(it.1.address) == Group::V6Link);
+        let mut on_response = |found: Found| routed.add(found, 0);
+        tokio::join!(
+            search_primary(target, wait, &mut on_response),
+            on_links.search(sockets, target, deadline)
+        );
+    } else {
+        let sockets = open_links(interfaces)?;
+        on_links.search(sockets, target, deadline).await;
+    }
+    let found = if routed.0.is_empty() {
+        on_links
+    } else {
+        routed
+    };
     Ok(found.0.into_values().collect())
 }
 
@@ -153,7 +184,8 @@ pub async fn search_devices(interfaces: &[String], wait: Duration) -> io::Result
         ControlFlow::Continue(())
     };
     let deadline = Instant::now() + wait;
-    search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut on_response).await?;
+    let sockets = open_links(interfaces)?;
+    search_links(sockets, &Target::ROOT_DEVICE, deadline, &mut on_response).await;
     Ok(found.into_values().collect())
 }
 
@@ -195,7 +227,8 @@ pub(crate) async fn search_announcers(
         ControlFlow::Continue(())
     };
     let deadline = Instant::now() + wait;
-    search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut on_response).await?;
+    let sockets = open_links(interfaces)?;
+    search_links(sockets, &Target::ROOT_DEVICE, deadline, &mut on_response).await;
     Ok(found.into_values().collect())
 }
 
@@ -220,15 +253,29 @@ fn found_device(from: SocketAddr, response: DeviceAnswer) -> FoundDevice {
 
 /// Search results without duplicates.
 #[derive(Default)]
-struct Collected(BTreeMap<(String, String, SocketAddr), Found>);
+struct Collected(BTreeMap<(String, String, SocketAddr), (Found, SocketAddr)>);
 
 impl Collected {
-    fn add(&mut self, found: Found) {
+    fn add(&mut self, found: Found, interface_index: u32) {
         if self.0.len() < limit::SSDP_FOUND_MAX {
             let address = found.location.address();
             let key = (found.usn.to_string(), found.st.to_string(), address);
-            self.0.entry(key).or_insert(found);
+            let scoped = scope::with(address, interface_index);
+            self.0.entry(key).or_insert((found, scoped));
         }
+    }
+
+    /// Adds the devices that answer on these sockets.
+    async fn search(&mut self, sockets: Vec<SearchSocket>, target: &Target, deadline: Instant) {
+        let mut on_response = |from: SocketAddr, bytes: &[u8]| {
+            if let Ok(Message::Answer(answer)) = Message::parse(bytes)
+                && answer.location.address().ip() == from.ip()
+            {
+                self.add(answer.into(), scope::of(from));
+            }
+            ControlFlow::Continue(())
+        };
+        search_links(sockets, target, deadline, &mut on_response).await;
     }
 }
 
@@ -317,12 +364,11 @@ fn parse_crate_response(response: &ssdp_client::SearchResponse) -> Option<Found>
 /// Searches each interface with our own socket. Passes on-link datagrams to `on_response` until it
 /// breaks or the deadline passes.
 async fn search_links(
-    interfaces: &[String],
+    sockets: Vec<SearchSocket>,
     target: &Target,
     deadline: Instant,
     on_response: &mut (dyn FnMut(SocketAddr, &[u8]) -> ControlFlow<()> + Send),
-) -> io::Result<()> {
-    let sockets = open_links(interfaces)?;
+) {
     let wait = deadline.saturating_duration_since(Instant::now());
     for round in 0..limit::SSDP_REPEATS {
         for (key, _, socket) in &sockets {
@@ -355,7 +401,6 @@ async fn search_links(
             break;
         }
     }
-    Ok(())
 }
 
 type SearchSocket = (LinkKey, Link, UdpSocket);

@@ -9,8 +9,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::credential::ChallengeError;
+use crate::client::zone;
 use crate::failure::{Failure, Kind};
 use roundel_base::id::Id;
+use roundel_runtime::discovery::scope;
 use roundel_runtime::tls::ConnectError;
 
 /// JSON-RPC: the method does not exist.
@@ -160,6 +162,9 @@ impl From<RpcError> for Failure {
     fn from(error: RpcError) -> Self {
         let what = error.to_string();
         match error {
+            RpcError::Connect { address, .. } if scope::is_missing(address) => {
+                zone::missing(address)
+            }
             RpcError::Connect { .. } => Failure::new(
                 Kind::Unavailable,
                 what,

@@ -29,6 +29,7 @@ pub use error::{Answer, RpcError};
 
 use super::credential::{Credential, Session, board_that_needs_tls};
 use super::tls::Tls;
+use super::zone;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_runtime::tls::{self, Channel, ConnectError};
@@ -366,7 +367,7 @@ impl Client {
 
     async fn post_in_session(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
         let address = self.address;
-        let host = address.to_string();
+        let host = zone::host_header(address);
         let (authorization, seq) = match (&self.credential, &mut self.session) {
             (Credential::Token(token), _) => (Some(token.clone()), 0),
             (Credential::Key(_), Some(session)) => {
@@ -440,7 +441,7 @@ impl Client {
         let mut request = Request::builder()
             .method(method)
             .uri(target)
-            .header(HOST, address.to_string())
+            .header(HOST, zone::host_header(address))
             .header(ACCEPT, "application/json");
         if !body.is_empty() {
             request = request.header(CONTENT_TYPE, "application/json");
@@ -526,6 +527,9 @@ pub(crate) async fn open(address: SocketAddr, tls: Tls) -> Result<Channel, RpcEr
     let opened: Result<Channel, ConnectError> = tokio::time::timeout(CONNECT_TIMEOUT, opened)
         .await
         .map_err(|_| refused(io::ErrorKind::TimedOut.into()))?;
+    if opened.is_ok() {
+        zone::note_link(address);
+    }
     opened.map_err(|error| match error {
         ConnectError::Tcp(source) => refused(source),
         ConnectError::OtherKey { found } => RpcError::OtherBoard {

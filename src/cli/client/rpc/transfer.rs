@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{Client, RequestBody, RpcError, connect};
 use crate::client::credential::Credential;
 use crate::client::tls::Tls;
+use crate::client::zone;
 use roundel_runtime::tls::Pin;
 
 impl Client {
@@ -32,7 +33,8 @@ impl Client {
     ) -> Result<Response<Incoming>, RpcError> {
         let address = self.address;
         let has_body = !request.body().is_end_stream();
-        let host = HeaderValue::try_from(address.to_string()).expect("an address is printable");
+        let host =
+            HeaderValue::try_from(zone::host_header(address)).expect("an address is printable");
         request.headers_mut().insert(HOST, host);
         if let Credential::Token(token) = &self.credential {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
