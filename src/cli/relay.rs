@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::client::args::ClientArgs;
 use super::client::rpc::Client;
 use super::client::shape::{ClusterState, short};
-use super::client::target;
+use super::client::{target, zone};
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped};
 use roundel_base::rng::{Rng, RngExt, seeded};
@@ -234,9 +234,9 @@ fn describe_delivery(host: &str, text: &str, sent: std::io::Result<()>, json: bo
 async fn online_hosts(mut client: Client) -> Result<Vec<String>, Failure> {
     let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
     let alive = state.cluster.nodes.iter().filter(|node| node.alive);
-    let hosts: Vec<String> = alive.filter_map(|node| node.addr.clone()).collect();
+    let hosts = Vec::from_iter(alive.filter_map(|node| node.endpoint().map(zone::host)));
     match hosts.is_empty() {
-        true => Ok(vec![client.address().ip().to_string()]),
+        true => Ok(vec![zone::host(client.address())]),
         false => Ok(hosts),
     }
 }

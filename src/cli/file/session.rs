@@ -147,7 +147,7 @@ impl Session {
                 Credential::None => Tls::Off,
                 _ => pinned(&node.hash),
             };
-            Some((node.address()?.parse().ok()?, tls))
+            Some((node.endpoint()?, tls))
         }));
         Ok(Session::on(Arc::new(Ring {
             boards,

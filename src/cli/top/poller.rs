@@ -106,9 +106,7 @@ impl Poller {
 fn others(poll: &Poll) -> Vec<SocketAddr> {
     let nodes = poll.cluster.nodes.iter();
     let online = nodes.filter(|node| node.alive && node.hash != poll.node.hash);
-    online
-        .filter_map(|node| node.address()?.parse().ok())
-        .collect()
+    online.filter_map(|node| node.endpoint()).collect()
 }
 
 async fn fetch_poll(client: &mut Client, all_boards: bool) -> Result<Poll, RpcError> {
