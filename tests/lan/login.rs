@@ -29,7 +29,7 @@ roundel nodes --address none
 roundel notify add ntfy.sh 2>&1 | grep 'must begin with'
 "#;
 
-fn run_on_laptop(lab: &Lab, script: &str) {
+pub fn run_on_laptop(lab: &Lab, script: &str) {
     let mut shell = process::command("sh");
     shell.args([
         "-exc",

@@ -26,6 +26,7 @@ mod home;
 mod http2;
 mod joining;
 mod keys;
+mod link_local;
 mod load;
 mod login;
 mod merged;
