@@ -51,6 +51,8 @@ pub(in crate::board) enum Rule {
     LoneWritesAreStored,
     /// If both boards have written alone, removed files come back.
     FileBeatsRemoval,
+    /// Of two saves of a file whose order is unknown, both are kept.
+    UnorderedSavesAreKept,
 }
 
 #[cfg(test)]

@@ -23,11 +23,13 @@
 //! | `watch` | the silence of the peer, and the probes of the router |
 //! | `status` | tells the other members and parts |
 //! | `rescue` | if both boards have written alone, a file beats its removal |
+//! | `conflict` | of two saves whose order is unknown, both are kept |
 //! | `claim` | claims and locks in memory, while strong keys have no quorum |
 //!
 //! A pair whose boards work stores nothing here, has no timer, and only tests its router.
 
 mod claim;
+mod conflict;
 mod rescue;
 mod status;
 mod stored;
@@ -47,6 +49,7 @@ use roundel_base::program::{Namespace, Program};
 use roundel_base::rng::RngExt;
 use roundel_base::store::StoreId;
 use roundel_base::time::Now;
+use roundel_base::version::Stamp;
 use roundel_wire::peer::Message;
 use roundel_wire::peer::integrity::IntegrityMessage;
 
@@ -78,6 +81,10 @@ pub(super) struct Pair {
     is_stopping: bool,
     has_resigned: bool,
     is_rejoining: bool,
+    /// Files were written alone, perhaps with a clock that was not set.
+    may_be_misdated: bool,
+    /// The highest timestamp when the boards met. Later writes know those of both.
+    met: Stamp,
     /// The owner has switched the mandate off.
     is_off: bool,
     /// The board that has last taken over the ring's name and address.

@@ -12,6 +12,11 @@
 //! when the owner has given the mandate, and when a removed board returns to a ring of one or two.
 //! Then only the removals of the side without such a record are undone, unless it has written too.
 //!
+//! It also keeps both saves of a file if their order is unknown (`conflict`). Each board looks
+//! after its own saves, because only it knows exactly which of them it has made alone. A board that
+//! may have written with a guessed clock compares even if its peer has not written alone: an
+//! interrupted save that only the peer has stored could have the higher timestamp.
+//!
 //! The comparison only adds records to the local store, so it may be cut short and repeated. No
 //! block is missing: the board that still has a file has not freed its blocks.
 //!
@@ -20,6 +25,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::conflict::{Copies, copy_name, has_content, object_of};
 use super::{Pair, has_statuses, is_intact};
 use crate::board::context::{
     CallPurpose, Context, DataEvent, LoadPurpose, Notice, Phase, Rule, StorePurpose,
@@ -33,11 +39,14 @@ use roundel_base::object::{Stored, key};
 use roundel_base::pair::MandateCause;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
-use roundel_base::version::Version;
+use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::{RingCall, RingReply};
 
 /// The delay before a step that has failed is repeated.
 const RETRY_TIME: Duration = Duration::from_secs(1);
+
+/// A guessed clock resumes from a time at most this long before the power cut.
+const GUESS_ERROR_MS_MAX: u64 = 3_600_000;
 
 /// The records of a page, and the key after which more follow.
 type Page = (Vec<Item>, Option<Key>);
@@ -69,6 +78,9 @@ struct Comparison {
     partner: Id,
     /// Neither store has lost records, so an old file that one of them lacks was removed there.
     are_intact: bool,
+    /// See [`Pair::met`].
+    met: Stamp,
+    copies: Copies,
     after: Key,
     step: Step,
 }
@@ -124,6 +136,7 @@ impl Pair {
         let has_two_mandates = theirs.has_mandate && self.stored.mandate.is_some();
         let writer = match theirs.has_written || has_two_mandates {
             true => Writer::Both,
+            false if self.may_be_misdated => Writer::Me,
             false if self.stored.mandate?.cause == MandateCause::Owner => Writer::Me,
             false => return None,
         };
@@ -141,13 +154,16 @@ impl Pair {
         } else if cx.pair.written_without.is_none() {
             cx.pair.compared.clear();
         }
+        let is_guessing = cx.pair.lone.is_some() && !cx.clock.is_set(cx.unguessed_now().wall);
+        self.may_be_misdated =
+            cx.pair.written_without.is_some() && (self.may_be_misdated || is_guessing);
         let needed = self.rescue_partner(cx);
         match (
             std::mem::replace(&mut cx.pair.is_guarded, needed.is_some()),
             needed,
         ) {
             (false, Some(_)) => {
-                self.sync = None;
+                (self.sync, self.met) = (None, cx.clock.high_water());
                 cx.notify(Notice::HandoffAborted);
             }
             (true, None) => {
@@ -180,6 +196,8 @@ impl Pair {
             number: cx.out.next_id(),
             partner,
             are_intact: theirs.is_intact && is_intact(cx),
+            met: self.met,
+            copies: Copies::default(),
             after: key::before(key::OBJECTS),
             step: Step::Due(cx.now.time),
         });
@@ -250,7 +268,7 @@ impl Comparison {
         keeper: Writer,
         drawn: Version,
     ) -> Option<Record> {
-        let object = Head::from_value(kept.value.as_ref()?)?.into_object()?;
+        let object = object_of(kept)?;
         let is_removed = match other.map(|it| (it.version, &it.value)) {
             Some((version, None)) => version > kept.version,
             // A client has deleted exactly this version.
@@ -271,6 +289,82 @@ impl Comparison {
             version: Version { stamp, ..drawn },
             value: Some(object.to_value()),
         })
+    }
+
+    /// Returns whether a record will be replaced by a write that may not have known it.
+    fn is_replaced_unseen(
+        &self,
+        cx: &Context,
+        (lost, winner): (&Record, &Record),
+        side: Writer,
+    ) -> bool {
+        let (known, version) = (cx.known_until(), lost.version);
+        let is_unseen = match side {
+            Writer::Me => version.stamp > known,
+            // A ring does not compare its files with those of a board that it has removed.
+            _ => {
+                cx.is_rejoining()
+                    && cx.may_offer(&winner.version)
+                    && version.node != cx.me
+                    && version.stamp.wall_ms() + GUESS_ERROR_MS_MAX > known.wall_ms()
+            }
+        };
+        is_unseen
+            && winner.version > version
+            && winner.value.is_some()
+            && Rule::UnorderedSavesAreKept.is_enforced()
+    }
+
+    /// Returns the records to add for a page, and the number of removed files that come back.
+    fn compare(
+        &mut self,
+        cx: &Context,
+        [mine, theirs]: [&BTreeMap<Key, Record>; 2],
+        end: Option<&Key>,
+        drawn: Version,
+    ) -> (Vec<Change>, u64) {
+        let (mut changes, mut revived, mut copies) = (Vec::new(), 0, BTreeMap::new());
+        let mut add = |key, record| changes.push(Change::Merge(Item { key, record }));
+        let is_in_page = |it: &Key| *it > self.after && end.is_none_or(|end| it <= end);
+        for (side, one, other) in [(Writer::Me, mine, theirs), (Writer::Partner, theirs, mine)] {
+            if ![side, Writer::Both].contains(&self.writer) {
+                continue;
+            }
+            for (key, kept) in one.iter().filter(|it| !is_lock(it.0)) {
+                let other = other.get(key);
+                if let Some(record) = self.revive(cx, (kept, other), side, drawn) {
+                    add(key.clone(), record);
+                    revived += 1;
+                    continue;
+                }
+                let Some(winner) = other.filter(|it| self.is_replaced_unseen(cx, (kept, it), side))
+                else {
+                    continue;
+                };
+                // A save undoes a removal. One that a comparison has written is counted already.
+                revived += u64::from(kept.value.is_none() && winner.version.stamp <= self.met);
+                let object = object_of(kept).filter(|it| !has_content(winner, it));
+                let Some((object, name)) = object.zip(key::object_name(key)) else {
+                    continue;
+                };
+                // No file is replaced: either the page shows that the name is free, or the name
+                // derives from a new version. A repeated comparison finds its earlier copy.
+                let usual =
+                    copy_name(&name, kept.version).filter(|it| is_in_page(&key::object(it)));
+                let Some(copy) = usual.or_else(|| copy_name(&name, drawn)) else {
+                    continue;
+                };
+                let copy_key = key::object(&copy);
+                let mut earlier = [mine, theirs].into_iter().flat_map(|it| it.get(&copy_key));
+                if earlier.all(|it| it.value.is_none()) {
+                    let (version, value) = (drawn, Some(object.to_value()));
+                    add(copy_key, Record { version, value });
+                }
+                copies.insert(key, copy);
+            }
+        }
+        (copies.iter()).for_each(|(key, copy)| self.copies.count(key, copy));
+        (changes, revived)
     }
 }
 
@@ -328,36 +422,20 @@ impl Rescue {
                 .filter(|it| end.as_ref().is_none_or(|end| it.key <= *end));
             BTreeMap::from_iter(within.map(|it| (it.key, it.record)))
         });
-        let mut changes = Vec::new();
         if it.has_second_writer(cx, [&mine, &theirs]) {
-            it.writer = Writer::Both;
+            (it.writer, it.copies) = (Writer::Both, Copies::default());
             it.end_page(cx, Some(key::before(key::OBJECTS)));
             return cx.notify(Notice::Pair);
         }
-        let sides = [
-            (Writer::Me, &mine, &theirs),
-            (Writer::Partner, &theirs, &mine),
-        ];
-        for (keeper, one, other) in sides
-            .iter()
-            .filter(|side| [side.0, Writer::Both].contains(&it.writer))
-        {
-            changes.extend(
-                one.iter()
-                    .filter(|it| !is_lock(it.0))
-                    .filter_map(|(key, kept)| {
-                        let (key, record) = (
-                            key.clone(),
-                            it.revive(cx, (kept, other.get(key)), *keeper, drawn)?,
-                        );
-                        Some(Change::Merge(Item { key, record }))
-                    }),
-            );
+        let (changes, revived) = it.compare(cx, [&mine, &theirs], end.as_ref(), drawn);
+        if revived > 0 {
+            cx.notify(Notice::Data(DataEvent::Revived(revived)));
         }
-        if changes.is_empty() {
+        // Until the last page is stored, a repeated comparison finds the same conflicts.
+        let has_copies = end.is_none() && it.copies.report(cx);
+        if changes.is_empty() && revived == 0 && !has_copies {
             it.end_page(cx, end);
         } else {
-            cx.notify(Notice::Data(DataEvent::Revived(changes.len() as u64)));
             it.step = Step::Reporting(changes, end);
         }
         cx.notify(Notice::Pair);

@@ -101,6 +101,7 @@ impl Pair {
             .get(META_WRITTEN)
             .and_then(|it| it[..].try_into().ok());
         cx.pair.written_without = written.map(Id::from_bytes);
+        self.may_be_misdated = written.is_some();
         let last = roster.and_then(|it| it.contact(&cx.me));
         if !last.is_some_and(|it| it.lists_protocol(VERSION_FLOORS)) {
             // An older release has ignored the mandate, and may have met the peer since.

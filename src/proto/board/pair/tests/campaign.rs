@@ -9,6 +9,9 @@
 //!
 //! - The boards pair again, and either can then serve alone within 17 seconds.
 //! - Every acknowledged file has its last content, and every snapshot has all its packs.
+//! - In three seeds of seven, boards restart with a guessed clock. The last content may then be in
+//!   a copy of the file.
+//! - An acknowledged save is lost only to a write on a board that had it. A copy is reported.
 //! - A removed file is back only if both boards had the mandate or wrote alone, and that is
 //!   reported.
 
@@ -17,12 +20,16 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::board::context::Rule;
 use crate::board::context::rule::BROKEN;
+use crate::board::pair::conflict::object_of;
 use roundel_base::rng::{Rng, RngExt, seeded};
 
 struct Run {
     home: Home,
     rng: Rng,
     is_honest: bool,
+    has_guesses: bool,
+    /// The acknowledged saves, by their content, that no board has knowingly overwritten.
+    saves: BTreeMap<u64, String>,
     /// The acknowledged files, each with its content and those of later unacknowledged writes.
     owed: BTreeMap<String, Vec<u64>>,
     /// The names that a waiting board has written since the boards were last paired.
@@ -57,6 +64,29 @@ impl Run {
         if self.home.is_paired() {
             self.unshared.clear();
         }
+    }
+
+    /// Returns the content that each disk has under a name.
+    fn stored(&self, key: &str) -> [Option<u64>; 2] {
+        let key = roundel_base::object::key::object(&name(key));
+        [0, 1].map(|at| {
+            let object = object_of(self.home.world.nodes[at].storage.items.get(&key)?)?;
+            Some(u128::from_be_bytes(object.md5) as u64)
+        })
+    }
+
+    /// Saves a file that a person edits.
+    fn edit(&mut self, at: usize, key: &str) {
+        let before = self.stored(key);
+        let is_done = self.write(at, key, false);
+        for (old, new) in before.into_iter().zip(self.stored(key)) {
+            // A failed write may still be on its way to a disk.
+            if !is_done || new == Some(self.last_id) {
+                self.saves.retain(|id, _| Some(*id) != old);
+            }
+        }
+        self.saves
+            .extend(is_done.then(|| (self.last_id, key.into())));
     }
 
     /// Writes or removes a file, and returns whether that was acknowledged.
@@ -136,7 +166,8 @@ impl Run {
                 _ if !self.is_awake(at) => {}
                 0..=2 => self.back_up(at),
                 3 => self.prune(at),
-                4 => drop(self.write(at, note, false)),
+                4 => self.edit(at, note),
+                6 | 7 if self.has_guesses => self.edit(at, "a"),
                 5 => drop(self.list(at)),
                 _ => {}
             }
@@ -160,7 +191,7 @@ impl Run {
             2 if is_awake => home.stop(at),
             3 | 4 if !home.world.is_running(at) && is_quiet => {
                 home.world.nodes[at].paused_until = home.world.now;
-                home.world.start(at);
+                home.start_behind(at, until * 60 * u32::from(self.has_guesses));
             }
             5 => home.unplug(at),
             6 => home.heal(),
@@ -202,7 +233,11 @@ impl Run {
         self.home.wait(17);
         let listed = self.home.list(at).expect("the survivor lists");
         for (key, ids) in self.owed.clone() {
-            let found = self.home.get(at, &key);
+            let mut found = self.home.get(at, &key);
+            if self.has_guesses && self.saves.values().any(|it| *it == key) {
+                let mut versions = self.home.versions(at, &key).into_iter();
+                found = versions.find(|it| ids.contains(it)).map_or(found, Ok);
+            }
             assert!(
                 found.as_ref().is_ok_and(|it| ids.contains(it)),
                 "{key} is {found:?}, not {ids:?}"
@@ -211,6 +246,12 @@ impl Run {
                 assert!(self.home.get(at, pack).is_ok(), "{key} has lost {pack}");
             }
         }
+        for (id, key) in &self.saves {
+            let found = self.home.versions(at, key);
+            assert!(found.contains(id), "{key} has lost {id}, and is {found:?}");
+        }
+        let has_copy = listed.iter().any(|it| it.contains(".conflict-"));
+        assert_eq!(has_copy, !self.home.remarks(at).is_empty());
         if let Some(key) = self.removed.intersection(&listed).next() {
             assert!(
                 is_reported && self.wrote_alone == [true; 2],
@@ -226,6 +267,8 @@ fn run(seed: u64) {
         home: Home::new(seed, seed % 3 == 1),
         rng: seeded([8; 32], seed),
         is_honest: seed % 4 != 3,
+        has_guesses: seed % 7 >= 4,
+        saves: BTreeMap::new(),
         owed: BTreeMap::new(),
         unshared: BTreeSet::new(),
         removed: BTreeSet::new(),
@@ -287,10 +330,16 @@ fn campaign_notices_each_rule_that_is_switched_off() {
         PairingNeedsSync,
         LoneWritesAreStored,
         FileBeatsRemoval,
+        UnorderedSavesAreKept,
     ];
     if std::env::var_os("ROUNDEL_LONG").is_none() {
         // The other rules need hundreds of seeds in all.
-        rules.retain(|it| matches!(it, ListingNeedsMandate | FileBeatsRemoval));
+        rules.retain(|it| {
+            matches!(
+                it,
+                ListingNeedsMandate | FileBeatsRemoval | UnorderedSavesAreKept
+            )
+        });
     }
     rules.retain(|rule| {
         BROKEN.set(Some(*rule));

@@ -2,6 +2,7 @@
 //! from a seed. They are unit tests so that they can disable a rule.
 
 mod campaign;
+mod conflict;
 mod incomplete;
 mod revocation;
 mod scenario;
@@ -13,15 +14,20 @@ use std::time::Duration;
 use crate::board::world::World;
 use crate::board::world::task::{self, Task, TaskRing};
 use crate::object::{Condition, ListRequest, ObjectError, Objects};
+use crate::program::Definitions;
 use roundel_base::call::{Call, HealthProblem};
 use roundel_base::integrity::Finding;
 use roundel_base::internal::InternalCall;
 use roundel_base::object::history::Settings;
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::pair::{META_MANDATE, META_WRITTEN, MandateCause, PairState};
+use roundel_base::remark::Remark;
+use roundel_base::store::META_PROGRAM;
 use roundel_security::hex;
 
 const SECOND: Duration = Duration::from_secs(1);
+/// The true time is this far ahead of the world's, so that a guess can be behind it.
+const AHEAD_MS: u64 = 3_600_000;
 const INTEGRITY_FRAME: u8 = 0x0a;
 
 fn bucket() -> BucketName {
@@ -46,6 +52,7 @@ impl Home {
             keys.map(|it| hex::decode::<138>(it).unwrap()),
         ));
         (world.streams_stall, world.tombstone_age) = (true, SECOND * 20);
+        (world.nodes.iter_mut()).for_each(|it| it.wall_ahead_ms = AHEAD_MS);
         let mut home = Home { world, tasks: 0 };
         home.heal();
         home.start_both();
@@ -182,10 +189,19 @@ impl Home {
             .for_each(|it| it.reaches_router = Some(true));
     }
 
+    /// Starts a board whose clock is a guess that is `behind` the true time, unless that is zero.
+    fn start_behind(&mut self, at: usize, behind: Duration) {
+        self.world.nodes[at].wall_ahead_ms = AHEAD_MS - behind.as_millis() as u64;
+        self.world.start(at);
+        self.world.with_board(at, |board, now| {
+            board.handle_clock(now, !behind.is_zero());
+        });
+    }
+
     fn start_both(&mut self) {
         for at in [0, 1] {
             if !self.world.is_running(at) {
-                self.world.start(at);
+                self.start_behind(at, Duration::ZERO);
             }
         }
     }
@@ -226,15 +242,34 @@ impl Home {
 
     /// Returns whether the ring reports that removed files have come back.
     fn reports_returns(&mut self) -> bool {
-        let mut problems = self.world.overview(0).health.troubles.into_iter();
-        problems.any(|it| {
-            matches!(
-                it,
-                HealthProblem::Data {
-                    finding: Finding::Restored(_),
-                    ..
-                }
-            )
-        })
+        !self.returns().is_empty()
+    }
+
+    /// Returns the number of files in each such report.
+    fn returns(&mut self) -> Vec<u64> {
+        let problems = self.world.overview(0).health.troubles.into_iter();
+        Vec::from_iter(problems.filter_map(|it| match it {
+            HealthProblem::Data {
+                finding: Finding::Restored(count),
+                ..
+            } => Some(count),
+            _ => None,
+        }))
+    }
+
+    /// Returns the contents of a file and of its copies, in ascending order.
+    fn versions(&mut self, at: usize, key: &str) -> Vec<u64> {
+        let names = self.list(at).expect("the board lists").into_iter();
+        let names = names.filter(|it| it.split(".conflict-").next() == Some(key));
+        let mut ids = Vec::from_iter(names.map(|it| self.get(at, &it).unwrap()));
+        ids.sort_unstable();
+        ids
+    }
+
+    /// Returns the remarks that a board has stored.
+    fn remarks(&self, at: usize) -> Vec<Remark> {
+        let stored = self.world.nodes[at].storage.metas.get(META_PROGRAM);
+        let program = stored.map(|it| Definitions::from_bytes(it).unwrap().program(Vec::new()));
+        Vec::from_iter(program.iter().flat_map(Remark::all).map(|it| it.1))
     }
 }
