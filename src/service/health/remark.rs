@@ -2,6 +2,7 @@
 
 use roundel_base::program::Program;
 use roundel_base::remark::Remark;
+use roundel_base::text::counted;
 
 use super::alert::{Alert, AlertKind, Subject};
 use super::report::Report;
@@ -31,17 +32,30 @@ fn describe(remark: Remark) -> (String, String) {
             );
             (to, text)
         }
-        Remark::FilesKeptTwice {
-            bucket,
-            example,
-            count,
-        } => {
+        // The text is also sent as a notification, and those name no files.
+        Remark::FilesKeptTwice { bucket, count, .. } => {
             let text = format!(
-                "Files in the bucket {bucket} were saved on both boards while they were apart. \
-                 Both versions are kept, so compare them and remove the one that you do not \
-                 need. This concerns {count} files, such as {example}."
+                "Two boards that were apart had different versions of {} in the bucket {bucket}, \
+                 so both are kept. The second has \".conflict-\" in its name, and is in the same \
+                 folder. Either may be the newer one, so compare them before you remove one.",
+                counted(count, "file")
             );
             (bucket, text)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn conflict_names_the_bucket_but_no_file() {
+        let (_, text) = describe(Remark::FilesKeptTwice {
+            bucket: "papers".to_owned(),
+            example: "will.conflict-1f3a9c02.odt".to_owned(),
+            count: 1,
+        });
+        assert!(text.contains("of 1 file in the bucket papers") && !text.contains("will"));
     }
 }
