@@ -64,7 +64,7 @@ impl Board {
                 self.call_claims(id, *call, is_strict)
             }
             Call::Check(InternalCall::Key(KeyCall::RotateNow)) => self.rotate(id, None, true),
-            Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => self.reset(id),
+            Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => self.reset(id, false),
             Call::Check(InternalCall::Key(KeyCall::Excluded)) => Ok(Some(Reply::Check(
                 InternalReply::Excluded(self.excluded_boards()),
             ))),

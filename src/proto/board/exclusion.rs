@@ -218,7 +218,7 @@ impl Board {
 
     /// Gives a board that is out a new cluster key, and then a new identity. With the old key it
     /// could join a member that has missed the revocation.
-    pub(super) fn reset(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
+    pub(super) fn reset(&mut self, call: CallId, joins: bool) -> Result<Option<Reply>, CallError> {
         if !self.is_out() {
             return Err(CallError::unavailable(
                 "only a revoked board can be reset; name that board with --node",
@@ -226,6 +226,9 @@ impl Board {
         }
         self.keys.start_afresh(self.cx.rng.random());
         self.keys.sign(self.signer.as_ref());
+        if joins {
+            self.keys.release_key();
+        }
         self.answer_when_stored(call);
         self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset);
         Ok(None)

@@ -143,9 +143,7 @@ impl Board {
             return Err(Rejection::KeyFromFile.into());
         }
         if self.is_out() {
-            self.reset(call)?;
-            self.keys.release_key();
-            return Ok(None);
+            return self.reset(call, true);
         }
         self.keys.release_key();
         self.keys_changed();
