@@ -12,6 +12,8 @@ use crate::id::Id;
 pub const META_MANDATE: &str = "pair_mark";
 /// Meta name of the ids of a revoked board and of the member that has proved that.
 pub const META_LOCKED_OUT: &str = "pair_locked_out";
+/// Meta name of the ring that had revoked a board before its reset.
+pub const META_FORMER_RING: &str = "former_ring";
 /// Meta name of the id of the peer that may lack this board's writes of files.
 pub const META_WRITTEN: &str = "pair_written";
 /// A meta that is never stored. A new store reports it if the one before had [`META_WRITTEN`], or

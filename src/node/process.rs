@@ -144,6 +144,8 @@ pub fn run_with(mut config: Config, options: RunOptions) -> Result<(), RunError>
         if process.has_yielded {
             // The next `ready` line shows the new name and id.
             process.is_ready = false;
+            // After a reset they are those of the former ring. A clone reads them again.
+            process.targets = Default::default();
             continue;
         }
         let Some(error) = result? else {

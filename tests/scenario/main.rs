@@ -44,6 +44,7 @@ mod reachability;
 mod recovery;
 mod rejoin;
 mod repair;
+mod reset;
 mod restore;
 mod revoked;
 mod ring;

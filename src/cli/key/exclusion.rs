@@ -15,9 +15,15 @@ use crate::output::out::{Out, escaped};
 
 const NAME_REMEDY: &str =
     "`roundel nodes` lists the boards, and `roundel key show` the former ones";
+const DROPPED: &str = "\
+A reset board keeps its keys, files and password. It drops the old ring's S3 keys, tokens, \
+webhooks, share links, certificates, scripts, devices, notifications, sites and address, so \
+backups to it fail until you set them up again. It leaves roundel.local to the old ring until that \
+has been off for an hour.";
 
 /// Arguments of `roundel key reset`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = DROPPED)]
 pub(super) struct ResetArgs {
     /// Ask the ring to accept the board again. Until it does, the board trusts everyone on the LAN.
     #[arg(long)]
@@ -95,6 +101,6 @@ pub(super) async fn reset(args: &ResetArgs, out: &mut Out) -> Result<(), Failure
     let result = board.call(method, &json!({})).await?;
     Ok(match args.client.json {
         true => writeln!(out, "{}", result.get()),
-        false => writeln!(out, "the board restarts with a new id; {text}"),
+        false => writeln!(out, "the board restarts with a new id; {text}\n{DROPPED}"),
     }?)
 }

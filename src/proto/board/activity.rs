@@ -29,6 +29,7 @@ impl Board {
     pub fn front(&self) -> Front {
         match (self.activity(), self.pair.front(&self.cx)) {
             (Activity::Out, _) => Front::Other,
+            _ if self.defers_to_former_ring() => Front::Other,
             (Activity::Waits(Wait::Acceptance), Front::Serving) => Front::Yielding,
             (_, elected) => elected,
         }

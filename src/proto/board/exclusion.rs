@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! serves ──"not admitted"──▶ waits ──the owner accepts it──▶ gets the key, and rejoins
-//!    ╰─────"revoked"───────▶ out ───the owner resets it────▶ a new identity and key
+//!    ╰─────"revoked"───────▶ out ───the owner resets it────▶ a new identity and key (`reset`)
 //!                             ╰─────the signer turns out to be revoked──▶ serves
 //! ```
 //!
@@ -17,15 +17,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::Board;
 use super::context::StorePurpose;
-use super::{Board, Timer};
 use crate::session::refusal::Refusal;
 use roundel_base::activity::{ExcludedBoard, Exclusion};
-use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::pair::META_LOCKED_OUT;
-use roundel_base::rng::RngExt;
 use roundel_base::store::{Batch, Change};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
@@ -33,8 +31,6 @@ use roundel_wire::peer::{Hello, PairingState};
 
 /// A board that has only missed a rotation has its link by then.
 const REPORT_DELAY: Duration = Duration::from_secs(5);
-/// The time for the reply to reach the owner, before the board restarts with a new identity.
-const RESET_DELAY: Duration = Duration::from_millis(500);
 
 /// The first and the latest of a board's hellos since its last link.
 #[derive(Clone, Copy, Debug)]
@@ -214,30 +210,5 @@ impl Board {
         };
         let others = BTreeSet::from_iter(ids.filter(|id| *id != self.cx.me));
         others.into_iter().filter_map(describe).collect()
-    }
-
-    /// Gives a board that is out a new cluster key, and then a new identity. With the old key it
-    /// could join a member that has missed the revocation.
-    pub(super) fn reset(&mut self, call: CallId, joins: bool) -> Result<Option<Reply>, CallError> {
-        if !self.is_out() {
-            return Err(CallError::unavailable(
-                "only a revoked board can be reset; name that board with --node",
-            ));
-        }
-        self.keys.start_afresh(self.cx.rng.random());
-        self.keys.sign(self.signer.as_ref());
-        if joins {
-            self.keys.release_key();
-        }
-        self.answer_when_stored(call);
-        self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset);
-        Ok(None)
-    }
-
-    pub(super) fn on_reset_timer(&mut self) {
-        match self.is_keyring_settled() && self.key_store.problem().is_none() {
-            true => self.yield_identity(self.cx.settings.endpoint),
-            false => self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset),
-        }
     }
 }

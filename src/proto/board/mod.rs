@@ -77,6 +77,7 @@ mod own;
 mod owner;
 mod pointers;
 mod privacy;
+mod reset;
 mod rotation;
 mod routing;
 mod storage;
@@ -146,6 +147,7 @@ pub struct Board {
     waiting: waiting::Waiting,
     weights: weight::Weights,
     exclusions: exclusion::Exclusions,
+    reset: reset::Reset,
     privacy: privacy::PrivacySync,
     rotation: Option<rotation::Rotation>,
     join_code: code::CodeJoin,
@@ -192,6 +194,7 @@ impl Board {
             waiting: waiting::Waiting::default(),
             weights: weight::Weights::default(),
             exclusions: exclusion::Exclusions::default(),
+            reset: reset::Reset::default(),
             rotation: None,
             join_code: code::CodeJoin::default(),
             fingerprint: Fingerprint::new(me, roundel_base::rng::seeded(detector_seed, 2)),
@@ -237,6 +240,7 @@ impl Board {
         }
         let mut metas: BTreeMap<String, Bytes> = metas.into_iter().collect();
         self.open_exclusions(&metas);
+        self.open_former_ring(&metas);
         let former = self.open_identity(&mut metas);
         let damage = metas.remove(META_DAMAGE);
         let had_others = metas.remove(META_OTHERS).is_some();
@@ -302,6 +306,7 @@ impl Board {
     /// Handles an unverified hint from discovery about another board.
     pub fn handle_hint(&mut self, now: Now, hint: &Hint) {
         self.cx.now = now;
+        self.note_former_board(&hint.node);
         let is_ours = hint.cluster == self.cx.settings.cluster_name;
         if !is_ours || hint.kind == HintKind::ByeBye || self.cx.phase == Phase::Departed {
             return;
@@ -531,6 +536,7 @@ impl Board {
             }
             self.settle_ring();
             self.settle_fingerprint();
+            self.settle_former_ring();
             self.bucket.answer_delegated(&mut self.cx);
             self.bucket.finish_background(&mut self.cx);
             self.bucket.finish_mutations(&mut self.cx);

@@ -154,6 +154,7 @@ impl Board {
                 self.member.lineage.on_durable(*it)
             }
             StorePurpose::Identity(Some(clone)) => self.on_yield_stored(*clone),
+            StorePurpose::Reset => self.on_reset_stored(outcome.is_ok()),
             StorePurpose::Collected
             | StorePurpose::Identity(None)
             | StorePurpose::Lineage(_)

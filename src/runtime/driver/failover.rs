@@ -12,7 +12,7 @@ use crate::gateway;
 use crate::store::StoreReply;
 use crate::store::failing::FailingStore;
 use roundel_base::call::Call;
-use roundel_base::pair::Front;
+use roundel_base::pair::{Front, META_FORMER_RING};
 use roundel_base::store::{Batch, Load, LoadId, META_PROGRAM, StoreError, StoreId};
 use roundel_base::time::Time;
 
@@ -73,8 +73,12 @@ impl Driver {
         }
     }
 
-    /// Returns the metas that the board takes from a failing store.
-    pub(super) fn failing_metas(&mut self) -> Option<(String, Bytes)> {
+    /// Returns the metas that the board takes from a failing store. A reset cannot remove the
+    /// former ring's program from such a store, so it is then left there.
+    pub(super) fn failing_metas(&mut self, own: &[(String, Bytes)]) -> Option<(String, Bytes)> {
+        if own.iter().any(|(name, _)| name == META_FORMER_RING) {
+            return None;
+        }
         Some((
             META_PROGRAM.to_owned(),
             self.failover.failing.as_mut()?.program.take()?,

@@ -395,7 +395,8 @@ impl Driver {
     fn on_store_reply(&mut self, now: Now, reply: StoreReply) {
         match reply {
             StoreReply::Opened(Ok(opened)) => {
-                let metas = opened.metas.into_iter().chain(self.failing_metas());
+                let failing = self.failing_metas(&opened.metas);
+                let metas = opened.metas.into_iter().chain(failing);
                 self.board.handle_opened(now, metas, opened.high_water);
                 let _ = self.reports.send(Report::Store(Ok(())));
             }

@@ -266,6 +266,8 @@ pub(in crate::board) enum StorePurpose {
     DamageFlag,
     /// The record of the identity, with the address of the clone to which this board yields.
     Identity(Option<Box<SocketAddr>>),
+    /// The removal of the program, with which a revoked board begins its reset.
+    Reset,
     /// The checkpoints, with the one that is new.
     Lineage(Option<Box<roundel_base::integrity::Checkpoint>>),
     /// A batch of the consensus machine.

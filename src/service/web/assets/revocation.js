@@ -11,6 +11,7 @@ import * as router from './router.js';
 
 const REFRESH_MS = 4000;
 const NEW_CERTIFICATE = 'Your browser may then ask you to accept a new certificate and to log in again.';
+const DROPPED = 'It drops the old ring’s S3 keys, tokens, webhooks, share links, certificates, automations, devices, notifications, sites and address.';
 
 export function start() {
   byId('key-replace').onclick = replaceKey;
@@ -58,8 +59,11 @@ function replaceKey() {
 export const RESETS = [
   ['Ask to join again…', () => ask('Ask to join again?', [
     'This board gets a new id and keeps its data. Then choose Accept on the page of another board. Until you do, anyone on this network can read and change its files.',
+    `${DROPPED} Once it is accepted, it gets them from the ring again.`,
     'If somebody else has had this board, write its SD card anew instead.'], 'Ask', () => call('ask_to_join', {}))],
   ['Start a new ring…', () => ask('Start a new ring?', [
-    'Do this only if the other boards are gone, or if you take this one to another network. It keeps its data, which may be out of date.', NEW_CERTIFICATE,
+    'Do this only if the other boards are gone, or if you take this one to another network. It keeps your password and its data, which may be out of date.',
+    `${DROPPED} If no other board has your automations, save them first. Backups to this board fail until you set them up again.`,
+    `It answers for roundel.local only once the old ring has been off for an hour. Until then, open this page by the board’s IP address. ${NEW_CERTIFICATE}`,
   ], 'Start', () => call('_start_new_ring', {}))],
 ];
