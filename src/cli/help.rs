@@ -35,7 +35,7 @@ const GROUPS: [(&str, &[&str]); 11] = [
     ),
     (
         "Administration",
-        &["key", "certificate", "join", "leave", "update"],
+        &["key", "certificate", "join", "leave", "erase", "update"],
     ),
     (
         "Scripts and messaging",

@@ -14,7 +14,7 @@ use super::output::out::{Out, counted, note};
 use super::output::progress::Progress;
 
 /// The reply timeout. A leave lasts as long as the other boards need to read their disks.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
+pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// Arguments of `roundel leave`.
 #[derive(Debug, clap::Args)]
@@ -25,7 +25,8 @@ they lack and leaves the ring. After Ctrl-C the leave goes on; run the command a
 With --immediate, the board stops at once without notifying the others. They treat it as \
 offline, and restore its replicas only after it has been removed (`roundel nodes --forget`).
 
-A board that has left joins again when it restarts, or with `roundel join`.")]
+A board that has left joins again when it restarts, or with `roundel join`. It keeps its files and \
+the cluster key. Before you give it away, run `roundel erase`.")]
 pub struct Args {
     /// Leave at once, without handing over data or notifying the other boards.
     #[arg(long)]
@@ -69,5 +70,6 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
         _ => writeln!(out, "left the ring")?,
     }
+    note("the board still has its files and the cluster key; `roundel erase` deletes them");
     Ok(())
 }

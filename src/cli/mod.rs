@@ -25,6 +25,7 @@ pub mod completions;
 mod council;
 pub mod demo;
 pub mod doctor;
+mod erase;
 pub mod export;
 mod extract;
 pub mod failure;
@@ -155,6 +156,8 @@ enum Verb {
     Join(join::Args),
     /// Make a running board hand over its data and leave the ring.
     Leave(leave::Args),
+    /// Delete everything on a board, before you give it away.
+    Erase(erase::Args),
     /// Install a system image update on one board or on all boards.
     Update(update::Args),
     /// Measure the throughput and latency of a board.
@@ -326,6 +329,7 @@ impl Verb {
                 Verb::Search(args) => search::run(args, out).await,
                 Verb::Join(args) => join::run(args, out).await,
                 Verb::Leave(args) => leave::run(args, out).await,
+                Verb::Erase(args) => erase::run(args, out).await,
                 Verb::Update(args) => update::run(args, out).await,
                 Verb::Bench(args) => bench::run(args, out).await,
                 Verb::Doctor(args) => doctor::run(args, out).await,

@@ -1,12 +1,14 @@
 //! The main loop of a running board: it dispatches the driver's reports, discovery's notices and
 //! signals, and then shuts the board down.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use roundel_base::call::{Call, Event};
 use roundel_base::sync::write_lock;
 use roundel_runtime::driver::Report;
+use roundel_service::Service;
 
 use super::process::Process;
 use super::signal::Signals;
@@ -22,8 +24,7 @@ impl Node {
         process: &mut Process,
         signals: &mut Signals,
     ) -> Result<(), RunError> {
-        let mut stopping = false;
-        let mut waiting = true;
+        let (mut stopping, mut waiting) = (false, true);
         let ready_deadline = tokio::time::sleep(READY_TIME_MAX);
         tokio::pin!(ready_deadline);
         let (mut belongs, mut keys) = (self.is_in_ring().await, self.handle.keys());
@@ -33,6 +34,8 @@ impl Node {
         self.members
             .refresh(self.handle.clone(), self.service.clone());
         tokio::spawn(async move { service.raise_event("pre_activate", None, 0).await });
+        let data = self.config.data.clone();
+        let mut erasure = Box::pin(await_erasure(self.service.clone(), data));
         loop {
             if waiting && belongs && !self.is_fingerprint_pending().await {
                 waiting = false;
@@ -60,6 +63,10 @@ impl Node {
                 () = task::sleep_until(self.election_at) => {
                     self.election_at = None;
                     self.elect();
+                }
+                () = &mut erasure => {
+                    process.is_erasing = true;
+                    return Ok(());
                 }
                 Ok(()) = keys.changed() => self.elect(),
                 Ok(()) = front.changed() => self.elect(),
@@ -94,4 +101,10 @@ impl Node {
             let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, discovery.stop()).await;
         }
     }
+}
+
+/// Returns once the board is to stop and be erased.
+async fn await_erasure(service: Service, data: PathBuf) {
+    let begin = || roundel_runtime::erasure::begin(&data);
+    roundel_service::erasure::run(&service, &begin).await;
 }

@@ -11,6 +11,8 @@ mod access;
 mod address;
 mod bind;
 mod environment;
+#[doc(hidden)]
+pub mod erasure;
 mod event;
 mod failover;
 mod failure;

@@ -15,9 +15,9 @@ use super::bind::{self, Bound};
 use super::signal::Signals;
 use super::{Node, RunError, system};
 use roundel_config::Config;
-use roundel_runtime::allocator;
 use roundel_runtime::store::OpenError;
 use roundel_runtime::udp::Udp;
+use roundel_runtime::{allocator, erasure};
 
 /// A second restart within this time means that the disk is unusable.
 const RESTART_INTERVAL_MIN: Duration = Duration::from_secs(60);
@@ -42,6 +42,10 @@ pub(super) struct Process {
     pub(super) options: RunOptions,
     /// The board has yielded its identity to a clone, so the next start generates another.
     pub(super) has_yielded: bool,
+    /// The board has stopped in order to be erased.
+    pub(super) is_erasing: bool,
+    /// A signal has arrived meanwhile, so the process exits once the board is erased.
+    pub(super) is_stopping: bool,
     /// Whether the `ready` line was printed.
     pub(super) is_ready: bool,
 }
@@ -75,6 +79,12 @@ impl Process {
         let listeners = listeners.map_err(system(unusable))?;
         let udp = Udp::new(&bound.datagrams).map_err(system(unusable))?;
         Ok((bound.endpoint, listeners, udp))
+    }
+
+    async fn finish_erasure(&mut self, config: &Config) -> Result<(), RunError> {
+        // A port that is in use must not keep the data from being erased.
+        let listeners = self.sockets(config).map(|it| it.1).unwrap_or_default();
+        super::erasure::finish(config, listeners, self.is_stopping).await
     }
 }
 
@@ -121,6 +131,9 @@ pub fn run_with(mut config: Config, options: RunOptions) -> Result<(), RunError>
             .max_blocking_threads(4)
             .build()
             .map_err(system("cannot create the event loop"))?;
+        if erasure::is_pending(&config.data) {
+            return runtime.block_on(process.finish_erasure(&config));
+        }
         let had_disk = process.failed_disk.is_none();
         let result = runtime.block_on(async {
             let mut signals = Signals::new()?;
@@ -135,9 +148,17 @@ pub fn run_with(mut config: Config, options: RunOptions) -> Result<(), RunError>
                     process.has_yielded = !signals.received().await;
                     Ok(None)
                 }
-                result => result.map(|()| None),
+                result => {
+                    process.is_stopping = process.is_erasing && signals.received().await;
+                    result.map(|()| None)
+                }
             }
         });
+        if std::mem::take(&mut process.is_erasing) {
+            // This waits for the blocking tasks, so that none writes a file again.
+            drop(runtime);
+            continue;
+        }
         // This drops every task of the board. The store's threads have been joined, and nothing
         // else is worth waiting for.
         runtime.shutdown_background();

@@ -2,12 +2,13 @@
 //!
 //! Other modules own the contents: `identity`, `counters` and `store/`. Every file belongs to the
 //! user who owns the directory, even if root writes it, so that one run with `sudo` does not lock
-//! that user out.
+//! that user out. A new file must also be listed in `erasure`.
 //!
 //! ```text
 //! lock             held by the running process
 //! identity.pk8     the board's key
 //! counters         number of starts so far
+//! erasing          present while the board is being erased
 //! lone-writes      present while the store has files that the other board of two lacks
 //! loss             present while the store reports lost records
 //! others           present while other boards store replicas

@@ -30,6 +30,13 @@ impl System {
         let text = text.trim_end_matches(['\0', '\n']);
         (!text.is_empty()).then(|| text.to_owned())
     }
+
+    fn write_line(&self, script: &str, line: &str) -> io::Result<()> {
+        let path = self.0.join(format!("run/roundel/{script}.fifo"));
+        let mut fifo = (File::options().write(true).custom_flags(O_NONBLOCK)).open(path)?;
+        // A pipe takes such a short line completely or not at all.
+        fifo.write_all(line.as_bytes())
+    }
 }
 
 impl Machine for System {
@@ -73,10 +80,11 @@ impl Machine for System {
 
     fn send(&self, request: Request<'_>) -> io::Result<()> {
         let (script, line) = request.encode();
-        let path = self.0.join(format!("run/roundel/{script}.fifo"));
-        let mut fifo = (File::options().write(true).custom_flags(O_NONBLOCK)).open(path)?;
-        // A pipe takes such a short line completely or not at all.
-        fifo.write_all(line.as_bytes())
+        self.write_line(script, &line)
+    }
+
+    fn erase_board(&self) -> io::Result<()> {
+        self.write_line("medium", "erase-board\n")
     }
 }
 

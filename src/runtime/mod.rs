@@ -13,6 +13,8 @@ pub mod device;
 pub mod discovery;
 pub mod door;
 pub mod driver;
+#[doc(hidden)]
+pub mod erasure;
 pub mod executable;
 mod gateway;
 pub mod gena;

@@ -30,6 +30,7 @@
 //! | `certificate` | the TLS certificate that the owner has imported |
 //! | [`update`] | the interface to the installer of image updates |
 //! | [`machine`] | the interface to the image's scripts: hardware, disks and power |
+//! | `erasure` | the checks and the leave before a board is erased |
 //! | [`program`] | the owner's scripts, rules, routes, aliases and devices |
 //! | `cause` | the reason why a script runs |
 //! | `registry` | the in-memory key-value map for scripts |
@@ -57,6 +58,8 @@ pub mod certificate;
 pub mod context;
 mod dry_run;
 pub mod duplex;
+#[doc(hidden)]
+pub mod erasure;
 pub mod exchange;
 #[doc(hidden)]
 pub mod failover;
@@ -227,6 +230,7 @@ struct Shared {
     scripts: program::ScriptState,
     certificate: Arc<certificate::Imported>,
     failover: Arc<failover::FailoverState>,
+    erasure: erasure::ErasureState,
     files: file::FileState,
     notify: notify::NotifyState,
     health: Mutex<health::HealthState>,
@@ -255,6 +259,7 @@ impl Service {
                 scripts: program::ScriptState::default(),
                 certificate: Arc::new(certificate::Imported::new(env.program.clone())),
                 failover: Arc::new(failover::FailoverState::new(env.program.clone())),
+                erasure: Default::default(),
                 files: file::FileState::default(),
                 notify: Default::default(),
                 health: Mutex::default(),

@@ -56,3 +56,34 @@ fn each_button_of_a_board_sends_its_request_once_it_is_confirmed() {
         browser.assert_console_clean();
     });
 }
+
+#[test]
+fn board_is_erased_only_once_its_name_is_typed_and_a_failure_is_shown() {
+    exclusive(|| {
+        let canned = CannedBoard::serve(CannedState::ring(2));
+        let browser = Browser::start();
+        browser.open(&canned.page());
+        browser.go("boards");
+        browser.run(
+            "const send = fetch; window.sent = '';
+             window.fetch = (to, it) => { window.sent += it?.body; return send(to, it); }",
+        );
+        browser.click("#erase-board");
+        browser.wait_for_text("#form-title", "Erase a board");
+        browser.click("#form-go");
+        browser.wait_for_text("#form-fields", "Up to 9 MB are lost.");
+        browser.capture_page("erase-board", None);
+        browser.fill("#field-board", "cellar");
+        browser.click("#form-go");
+        browser.wait_for_text("#form-fault", "Nothing was erased");
+        assert_eq!(browser.run("return sent.includes('_erase_board')"), false);
+        browser.fill("#field-board", "attic");
+        browser.click("#form-go");
+        browser.wait_for_text("#notice-texts", "its disk is full");
+        assert_eq!(
+            browser.run(r#"return sent.includes('"discard":true')"#),
+            true
+        );
+        browser.assert_console_clean();
+    });
+}

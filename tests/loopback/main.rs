@@ -7,9 +7,11 @@
 //! | `call` | joining; JSON-RPC over HTTP and HTTPU; scripts |
 //! | `s3` | a file through S3 |
 //! | `crash` | killed boards, and their restart from disk; the demo |
+//! | `erase` | boards that are erased or reset |
 
 mod call;
 mod crash;
+mod erase;
 mod ring;
 mod s3;
 mod upnp;

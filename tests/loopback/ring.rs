@@ -22,7 +22,7 @@ pub const BOARDS: usize = 3;
 pub struct Ring {
     pub boards: Vec<Daemon>,
     pub cluster: String,
-    launches: Vec<Launch>,
+    pub launches: Vec<Launch>,
     key_file: Option<PathBuf>,
     directory: TempDir,
 }
@@ -53,6 +53,11 @@ impl Ring {
         self.boards.iter_mut().for_each(|board| board.kill());
         self.boards = self.launches.iter().map(|it| it.start(DEADLINE)).collect();
         self.wait_until_complete();
+    }
+
+    /// Returns the data directory of a board.
+    pub fn data(&self, board: usize) -> PathBuf {
+        self.directory.path().join(board.to_string())
     }
 
     /// Calls a method, and retries while the ring recovers.
@@ -88,7 +93,7 @@ impl Ring {
     }
 
     fn spawn_board(&mut self) {
-        let data = self.directory.path().join(self.boards.len().to_string());
+        let data = self.data(self.boards.len());
         let launch = Launch::new(ROUNDEL, data)
             .cluster(&self.cluster)
             .interface("lo")

@@ -46,7 +46,7 @@ fn download(board: &Daemon, key: &Value) -> String {
 }
 
 /// Sends a request that is signed with a result of `make_s3_key`.
-fn send(board: &Daemon, key: &Value, method: &str, path: &str, body: &str) -> Response {
+pub fn send(board: &Daemon, key: &Value, method: &str, path: &str, body: &str) -> Response {
     let time = date::basic(UNIX_EPOCH.elapsed().unwrap().as_secs() * 1_000);
     let scope = format!("{}/roundel/s3/aws4_request", &time[..8]);
     let payload = sha256(body);

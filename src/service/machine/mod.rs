@@ -40,6 +40,15 @@ pub trait Machine: Send + Sync {
     /// # Errors
     /// If the script is not running, or its queue is full.
     fn send(&self, request: Request<'_>) -> io::Result<()>;
+
+    /// Asks the scripts to stop the daemon, delete all its data and stores, and power off.
+    ///
+    /// # Errors
+    /// As for [`Machine::send`].
+    #[doc(hidden)]
+    fn erase_board(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// A request to root. Each id is one that [`Machine::report`] has listed.

@@ -14,6 +14,11 @@ pub struct Storage {
 }
 
 impl Storage {
+    /// Returns whether the board's own store can be read and written.
+    pub(crate) fn is_working(&self) -> bool {
+        self.state == "working"
+    }
+
     /// Returns whether the store is on the SD card, although a disk without any volume is attached.
     pub(crate) fn has_unused_disk(&self) -> bool {
         let is_busy = self
@@ -22,7 +27,7 @@ impl Storage {
             .is_some_and(|it| it.state == TaskState::Running);
         let mut disks = self.disks.iter().filter(|it| !it.boot);
         !is_busy
-            && self.state == "working"
+            && self.is_working()
             && disks.clone().all(|it| !it.in_use)
             && disks.any(|it| it.volumes.is_empty() && it.old_stores.is_empty())
     }
@@ -55,7 +60,7 @@ struct Volume {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct OldStore {
     pub(crate) id: String,
-    bytes: u64,
+    pub(crate) bytes: u64,
     /// The time of its last write, since 1970.
     modified_ms: u64,
     /// One of the kinds in `medium-store.sh`.
@@ -64,6 +69,13 @@ pub(crate) struct OldStore {
     /// The name of the board that has last used it; empty if that is unknown.
     #[serde(default)]
     board: String,
+}
+
+impl OldStore {
+    /// Returns whether the store is another board's, or too damaged to tell.
+    pub(crate) fn may_be_foreign(&self) -> bool {
+        matches!(self.kind.as_str(), "other" | "damaged")
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

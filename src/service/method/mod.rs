@@ -11,6 +11,7 @@ mod bucket;
 mod check;
 mod council;
 mod credential;
+mod erasure;
 mod failover;
 mod file;
 mod history;
@@ -24,7 +25,7 @@ mod openrpc;
 mod peer;
 mod program;
 mod ring;
-mod shape;
+pub(crate) mod shape;
 mod site;
 mod state;
 mod strong;
@@ -234,6 +235,7 @@ impl Table {
             key::METHODS,
             update::METHODS,
             machine::METHODS,
+            erasure::METHODS,
             check::METHODS,
             failover::METHODS,
             notify::METHODS,

@@ -28,7 +28,7 @@ use roundel_wire::jsonrpc::Code;
 use super::Outcome;
 
 /// Serialises a result.
-pub(super) fn json(result: &impl Serialize) -> Outcome {
+pub(crate) fn json(result: &impl Serialize) -> Outcome {
     to_raw_value(result).map_err(|error| {
         Failure::new(
             Code::InternalError,

@@ -36,6 +36,8 @@ pub(super) const ADDED: &[&str] = &[
     "restart_machine",
     "shut_down_machine",
     "erase_disk",
+    "get_erasure",
+    "erase_board",
     "use_old_store",
     "delete_old_store",
     "get_data_state",

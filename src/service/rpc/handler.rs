@@ -4,6 +4,7 @@ use roundel_script::BoxFuture;
 
 use crate::Service;
 use crate::context::CallContext;
+use crate::erasure::Erasure;
 use crate::method::{Args, Method, Outcome};
 
 /// Starts a method, if the core or a front end implements it.
@@ -16,6 +17,8 @@ pub(super) fn start<'a>(
     match method.name {
         "get_failover" => Some(Box::pin(async { service.failover().describe().await })),
         "set_failover" => Some(Box::pin(async { service.failover().change(args).await })),
+        "get_erasure" => Some(Box::pin(Erasure::new(service).describe())),
+        "erase_board" => Some(Box::pin(Erasure::new(service).request(args))),
         "set_proxy_trust" => Some(Box::pin(service.set_proxy_trust(args))),
         _ => service
             .front_ends()

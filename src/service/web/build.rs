@@ -15,7 +15,7 @@ use flate2::write::GzEncoder;
 const SOURCES: &str = "web/assets";
 /// The JavaScript modules. Each comes after those that it imports.
 const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
-    health.js owner.js failover.js revocation.js key.js space.js check.js \
+    health.js owner.js failover.js erasure.js revocation.js key.js space.js check.js \
     software.js rollout.js machine.js board.js \
     cards.js image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js \
     bucket.js privacy.js notify.js retention.js access.js object.js restic.js repository.js \

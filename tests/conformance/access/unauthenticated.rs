@@ -67,7 +67,13 @@ async fn unauthenticated_client_never_changes_the_ring() {
     let table = roundel::service::method::Table::standard();
     let methods = table.methods().iter();
     let restricted: Vec<_> = methods.filter(|it| it.scope == Scope::Admin).collect();
-    for name in ["join_ring", "leave_ring", "remove_node", "revoke_node"] {
+    for name in [
+        "join_ring",
+        "leave_ring",
+        "erase_board",
+        "remove_node",
+        "revoke_node",
+    ] {
         assert!(restricted.iter().any(|it| it.name == name), "{name}");
     }
     for access in [Access::Keyed, Access::Provisional, Access::Open] {

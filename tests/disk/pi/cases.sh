@@ -366,4 +366,45 @@ structure() {
     [ "$3" = all ] || eventually names_a_as_lost
 }
 
+# assert_erased BOARD DISK: waits for the end of the erasure, and checks what a buyer would get.
+assert_erased() {
+    eventually inside "$1" test -e /run/erased -a ! -e /data/erasing
+    sleep 2
+    if inside "$1" pidof roundel; then return 1; fi
+    take_out "$1" "$2"
+    [ "$(cd "$1" && find data boot -type f ! -name 'clock*')" = boot/roundel.toml ]
+    [ "$(debugfs -R 'ls -p' "$2?offset=1048576" | cut -d/ -f6 | xargs)" = '. .. lost+found letter' ]
+}
+
+# Adds an old store on the disk and one on the card, a crash log, and a file of the owner.
+add_leftovers() {
+    # shellcheck disable=SC2016
+    inside "$1" sh -ec 'old=roundel-0123456789abcdef; mkdir /run/medium/$old /data/$old
+        for to in /run/medium /data; do cp -a /data/roundel/store $to/$old/; done
+        touch /data/crash /boot/owner-code.txt /run/medium/letter /run/medium/lost+found/block; sync -f /run/medium'
+}
+
+erased_board_keeps_nothing_on_its_card_or_disk() {
+    set_up 1 2
+    add_leftovers 1
+    on 1 erase --yes --discard | grep 'switched itself off'
+    assert_erased 1 disk1
+    eventually has 2 a b c
+    [ "$(inside 2 /lib/roundel/ask members)" = 1 ]
+}
+
+erasure_is_finished_after_a_power_cut() {
+    set_up 1
+    add_leftovers 1
+    take_out 1 disk1
+    cut -d ' ' -f 1 1/data/medium >1/data/erasing
+    rm 1/data/medium 1/data/roundel/keyring
+    power_on 1
+    sleep 3
+    plug 1 disk1
+    assert_erased 1 disk1
+    put_in 1 disk1
+    eventually inside 1 test -s /data/roundel/identity.pk8 -a -s /data/medium
+}
+
 "$@"

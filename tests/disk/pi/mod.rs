@@ -47,6 +47,8 @@ cases! {
     dead_disk_is_replaced_with_the_same_card,
     old_copy_that_is_unpacked_over_a_store_is_noticed,
     vanished_blocks_come_back,
+    erased_board_keeps_nothing_on_its_card_or_disk,
+    erasure_is_finished_after_a_power_cut,
     #[ignore = "./tests/run --long"]
     extract_puts_removed_files_apart,
     #[ignore = "./tests/run --long"]

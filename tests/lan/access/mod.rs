@@ -72,6 +72,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
+         get_erasure \
          get_machine get_data_state get_health get_failover sum_objects get_former_nodes",
     ),
     (
@@ -96,7 +97,7 @@ const NEEDS: [(Scope, &str); 3] = [
          found_council join_council leave_council move_council blink_machine restart_machine \
          shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
          get_notifications test_notification remove_notification expect_writes set_history \
-         purge_history set_proxy_trust get_boot_report set_update_key \
+         purge_history set_proxy_trust get_boot_report set_update_key erase_board \
          set_failover set_certificate get_certificate remove_certificate",
     ),
 ];

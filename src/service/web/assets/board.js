@@ -4,6 +4,7 @@ import { call, poll } from './wire.js';
 import { bytes, called, count, duration, find, icon, labels, make, say, short, standingOf } from './word.js';
 import { button } from './dom.js';
 import { edit } from './dialog.js';
+import { chooseBoard } from './erasure.js';
 import * as key from './key.js';
 import * as machine from './machine.js';
 import * as owner from './owner.js';
@@ -32,6 +33,7 @@ let carded = [];
 export function start() {
   find('boards-back').addEventListener('click', () => turn(page - 1));
   find('boards-on').addEventListener('click', () => turn(page + 1));
+  find('erase-board').addEventListener('click', () => chooseBoard(nodes, self));
   setTimeout(ask, 1000);
   setInterval(ask, ASK_MS);
   setInterval(() => { if (router.isShown('boards')) paint(); }, 1000);
@@ -109,6 +111,7 @@ function paint() {
   if (page * ROWS_MAX >= nodes.length) page = Math.max(0, Math.ceil(nodes.length / ROWS_MAX) - 1);
   const visible = onPage();
   machine.show(withMachines(), nodes.length <= 1, statsOf);
+  find('erasure').hidden = !owner.rules();
   const several = nodes.length > ROWS_MAX;
   find('boards-pager').hidden = !several;
   find('boards-back').disabled = page === 0;

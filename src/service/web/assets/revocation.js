@@ -4,6 +4,7 @@ import { call, poll } from './wire.js';
 import { called, make } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
+import { confirmErasure } from './erasure.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
 
@@ -66,4 +67,5 @@ export const RESETS = [
     `${DROPPED} If no other board has your automations, save them first. Backups to this board fail until you set them up again.`,
     `It answers for roundel.local only once the old ring has been off for an hour. Until then, open this page by the board’s IP address. ${NEW_CERTIFICATE}`,
   ], 'Start', () => call('_start_new_ring', {}))],
+  ['Erase…', () => confirmErasure()],
 ];

@@ -1,0 +1,311 @@
+//! Decides whether a board may be erased, and takes it out of its ring first.
+//!
+//! ```text
+//! idle ──erase_board──▶ leaving ──the handoff is complete──▶ erasing ──▶ the board stops
+//!          ╰──it has no ring to hand over to───────────────────╯
+//! ```
+//!
+//! A step that fails leads to `failed`, with nothing erased. The work runs in [`run`], because a
+//! leave can outlast the request. The node deletes the files, or on an SD card image root does.
+
+use std::io;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::sync::Notify;
+
+use crate::machine::{Machine, Storage, TaskState};
+use crate::method::{Args, Outcome, flag, shape::json};
+use crate::{Failure, Service};
+use roundel_base::activity::{Activity, Wait};
+use roundel_base::call::{Call, LeaveMode, NodeState, Overview};
+use roundel_base::keys::COUNTER_AWAITS_ADMISSION;
+use roundel_base::sync::lock;
+use roundel_wire::jsonrpc::Code;
+
+/// The time for clients to see the state `erasing`, before the board stops.
+const STOP_DELAY: Duration = Duration::from_secs(1);
+/// Root stops this process, or reports a failure, within this many periods.
+const ROOT_POLLS: (u32, Duration) = (40, Duration::from_secs(15));
+const SCOPE: &str = "Its files, keys, password, cluster key and identity are deleted for good. \
+    They are not overwritten, so special tools may still recover them. Disks that are not attached \
+    keep their data. If somebody may have copied the cluster key, also revoke the board.";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(tag = "state", content = "fault", rename_all = "lowercase")]
+enum Stage {
+    #[default]
+    Idle,
+    Leaving,
+    Erasing,
+    Failed(String),
+}
+
+/// The state of a board's erasure.
+#[derive(Default)]
+pub(crate) struct ErasureState {
+    stage: Mutex<Stage>,
+    requested: Notify,
+}
+
+/// What erasing the board would do now.
+#[derive(Debug, Default, Serialize)]
+struct Plan {
+    /// The board first hands its data to its ring.
+    leaves: bool,
+    /// The board may have the only replica of something.
+    discards: bool,
+    /// The reason why it cannot be erased now, with the next step.
+    refusal: Option<String>,
+    /// The paragraphs that the owner must see before confirming.
+    warnings: Vec<String>,
+}
+
+impl Plan {
+    /// `storage` is `None` unless the board runs the SD card image.
+    fn new(overview: &Overview, storage: Option<&Storage>) -> Self {
+        let counter = |name| overview.counters.iter().find(|it| it.0 == name);
+        let others = overview.members.iter().filter(|it| it.id != overview.id);
+        let mut holders = others.filter(|it| it.standing.is_storage_member());
+        let has_holders = holders.clone().next().is_some();
+        let has_receiver = holders.any(|it| it.alive);
+        let is_shut_out = matches!(
+            Activity::of(&overview.counters),
+            Activity::Out | Activity::Waits(Wait::Acceptance)
+        ) || (counter(COUNTER_AWAITS_ADMISSION).is_some() && !has_receiver);
+        let is_stopped = overview.state == NodeState::Stop;
+        let is_diskless = overview.health.store == "diskless";
+        let mut plan = Plan {
+            leaves: has_holders && !is_shut_out && !is_stopped,
+            ..Plan::default()
+        };
+        plan.warnings.push(if plan.leaves {
+            "It first hands its data to the other boards and leaves the ring, which can take hours."
+                .to_owned()
+        } else if is_stopped && overview.health.risk.is_none() && !is_diskless {
+            "It has left its ring, and has handed its data to the other boards.".to_owned()
+        } else {
+            plan.discards = true;
+            let bytes = counter("store_disk_bytes").map_or(0, |it| it.1);
+            format!(
+                "It has no ring to hand its data to, and may have the only replica. What no other \
+                 board has is lost: up to {} in {} records of keys and files.",
+                megabytes(bytes),
+                overview.health.items
+            )
+        });
+        if plan.leaves && !has_receiver {
+            plan.refuse(
+                "the other boards are offline, so this one cannot hand its data over; switch them \
+                 on, or remove them from the ring",
+            );
+        }
+        match storage {
+            Some(storage) => plan.add_disks(storage),
+            None if is_diskless => plan.refuse(
+                "this board cannot write to its disk; repair the disk, or remove and destroy it",
+            ),
+            None => {}
+        }
+        plan.warnings.push(SCOPE.to_owned());
+        plan
+    }
+
+    fn add_disks(&mut self, storage: &Storage) {
+        if (storage.task.as_ref()).is_some_and(|it| it.state == TaskState::Running) {
+            self.refuse("this board is changing its disks; wait until that is done");
+        }
+        for disk in &storage.disks {
+            let name = &disk.name;
+            if disk.in_use && !storage.is_working() {
+                self.refuse(&format!(
+                    "the disk {name} cannot be written; unplug it, and destroy it if nobody may \
+                     read it"
+                ));
+            }
+            for store in &disk.old_stores {
+                if store.may_be_foreign() {
+                    self.refuse(&format!(
+                        "the disk {name} may have the store of another board; unplug the disk, or \
+                         delete that store under Boards on the web page"
+                    ));
+                }
+                self.discards = true;
+                self.warnings.push(format!(
+                    "An old store of {} on {name} is erased too, and is not handed over.",
+                    megabytes(store.bytes)
+                ));
+            }
+        }
+        if !storage.is_working() {
+            let text = "Its own disk is not in use, and keeps its data.";
+            self.warnings.push(text.to_owned());
+        }
+        let text = "The board then switches itself off. Its SD card keeps wifi.conf and \
+            roundel.toml.";
+        self.warnings.push(text.to_owned());
+    }
+
+    fn refuse(&mut self, reason: &str) {
+        self.refusal.get_or_insert_with(|| reason.to_owned());
+    }
+}
+
+fn megabytes(bytes: u64) -> String {
+    match bytes.div_ceil(1_000_000) {
+        small @ ..10_000 => format!("{small} MB"),
+        large => format!("{} GB", large.div_ceil(1_000)),
+    }
+}
+
+/// The erasure of a service's board.
+pub(crate) struct Erasure<'a> {
+    service: &'a Service,
+    state: &'a ErasureState,
+}
+
+impl<'a> Erasure<'a> {
+    pub(crate) fn new(service: &'a Service) -> Self {
+        let state = &service.shared.erasure;
+        Erasure { service, state }
+    }
+
+    /// Answers `get_erasure`.
+    pub(crate) async fn describe(self) -> Outcome {
+        #[derive(Serialize)]
+        struct Row<'a> {
+            node: String,
+            name: &'a str,
+            powers_off: bool,
+            plan: Plan,
+            progress: Stage,
+        }
+        let (env, plan) = (self.service.env(), self.plan().await?);
+        json(&Row {
+            node: env.id.to_string(),
+            name: env.name.as_str(),
+            powers_off: self.machine().is_some(),
+            plan,
+            progress: lock(&self.state.stage).clone(),
+        })
+    }
+
+    /// Answers `erase_board`.
+    pub(crate) async fn request(self, args: &Args<'_>) -> Outcome {
+        if args.id_required("node")? != self.service.env().id {
+            return Err(Failure::params(
+                "that is not this board's id, so nothing was erased; see get_erasure",
+            ));
+        }
+        let (may_discard, plan) = (flag(args, "discard")?, self.plan().await?);
+        let mut stage = lock(&self.state.stage);
+        if !matches!(*stage, Stage::Leaving | Stage::Erasing) {
+            if let Some(reason) = plan.refusal {
+                return Err(Failure::new(Code::Unavailable, reason));
+            } else if plan.discards && !may_discard {
+                return Err(Failure::params(
+                    "this board may have the only replica of some data, so nothing was erased; \
+                     read the warnings of get_erasure, and confirm with discard",
+                ));
+            }
+            *stage = match plan.leaves {
+                true => Stage::Leaving,
+                false => Stage::Erasing,
+            };
+            self.state.requested.notify_one();
+        }
+        json(&serde_json::json!({"accepted": true}))
+    }
+
+    fn machine(&self) -> Option<&dyn Machine> {
+        self.service.env().installer.machine()
+    }
+
+    async fn plan(&self) -> Result<Plan, Failure> {
+        let overview = self.service.overview().await?;
+        if overview.health.store == "starting" {
+            let reason = "this board is starting; try again in a minute";
+            return Err(Failure::new(Code::Unavailable, reason));
+        }
+        let storage = self.machine().map(|it| it.report().storage);
+        Ok(Plan::new(&overview, storage.as_ref()))
+    }
+
+    /// Takes the board up to the point at which its files may be deleted.
+    async fn prepare(&self) -> Result<(), String> {
+        if *lock(&self.state.stage) == Stage::Leaving {
+            let left = self.service.board.call(Call::Leave(LeaveMode::Orderly));
+            left.await.map_err(|error| error.to_string())?;
+            *lock(&self.state.stage) = Stage::Erasing;
+        }
+        self.service.sleep(STOP_DELAY).await;
+        match self.plan().await.map_err(|it| it.reason())?.leaves {
+            true => Err("the board has joined a ring meanwhile; try again".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    /// Passes the erasure to root, which stops this process. Returns the reason if it does not.
+    async fn delegate(&self, machine: &dyn Machine) -> String {
+        if machine.erase_board().is_ok() {
+            for _ in 0..ROOT_POLLS.0 {
+                self.service.sleep(ROOT_POLLS.1).await;
+                let task = machine.report().storage.task;
+                if let Some(task) = task.filter(|it| it.state == TaskState::Failed) {
+                    return task.text;
+                }
+            }
+        }
+        "the board's system does not respond; restart the board, and try again".to_owned()
+    }
+}
+
+/// Carries out the requests to erase this board. Returns once `begin` has made the erasure durable.
+/// The caller must then stop the board and delete its files.
+pub async fn run(service: &Service, begin: &(dyn Fn() -> io::Result<()> + Sync)) {
+    let erasure = Erasure::new(service);
+    loop {
+        erasure.state.requested.notified().await;
+        let fault = match (erasure.prepare().await, erasure.machine()) {
+            (Err(fault), _) => fault,
+            (Ok(()), Some(machine)) => erasure.delegate(machine).await,
+            (Ok(()), None) => match begin() {
+                Ok(()) => return,
+                Err(error) => format!("cannot write to the board's disk ({error}); check it"),
+            },
+        };
+        *lock(&erasure.state.stage) = Stage::Failed(fault);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn old_stores_need_consent_and_foreign_or_unwritable_disks_are_refused() {
+        for (state, in_use, kind, discards, refusal) in [
+            ("working", true, None, false, None),
+            ("missing", false, None, false, None),
+            ("working", true, Some("old"), true, None),
+            ("working", false, Some("pending"), true, None),
+            ("working", false, Some("other"), true, Some("another board")),
+            ("working", false, Some("damaged"), true, Some("another")),
+            ("failing", true, None, false, Some("cannot be written")),
+        ] {
+            let store = |kind| json!({"id": "s", "bytes": 1, "modified_ms": 0, "kind": kind});
+            let disk = json!({"id": "d", "name": "WD", "model": "", "bytes": 1, "boot": false,
+                "in_use": in_use, "volumes": [], "old_stores": Vec::from_iter(kind.map(store))});
+            let storage = serde_json::from_value(json!({"disks": [disk], "state": state}));
+            let mut plan = Plan::default();
+            plan.add_disks(&storage.unwrap());
+            assert_eq!(plan.discards, discards, "{plan:?}");
+            assert_eq!(plan.refusal.is_some(), refusal.is_some(), "{plan:?}");
+            let reason = plan.refusal.unwrap_or_default();
+            assert!(reason.contains(refusal.unwrap_or_default()), "{reason}");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The methods that erase a board. `service/erasure` implements them.
+
+use super::{Method, Param, Run, Scope, Takes};
+
+/// The methods for erasing.
+pub(super) const METHODS: &[Method] = &[
+    Method {
+        name: "get_erasure",
+        aliases: &[],
+        reads: true,
+        scope: Scope::Read,
+        takes: Takes::Params(&[]),
+        result: "{node, name, powers_off, plan: {leaves, discards, refusal, warnings}, \
+                 progress: {state, fault?}}",
+        doc: "Shows what erasing this board would do, and how far it has come.",
+        run: Run::BY_NAME,
+    },
+    Method {
+        name: "erase_board",
+        aliases: &[],
+        reads: false,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[
+            Param::required("node", "this board's id, as a confirmation"),
+            Param::optional("discard", "true: also if it may have the only replica"),
+        ]),
+        result: "{accepted}",
+        doc: "Makes this board leave its ring, and then deletes all its data, keys and identity.",
+        run: Run::BY_NAME,
+    },
+];
