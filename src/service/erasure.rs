@@ -19,7 +19,9 @@ use crate::machine::{Machine, Storage, TaskState};
 use crate::method::{Args, Outcome, flag, shape::json};
 use crate::{Failure, Service};
 use roundel_base::activity::{Activity, Wait};
-use roundel_base::call::{Call, LeaveMode, NodeState, Overview};
+use roundel_base::call::{Call, LeaveMode, NodeState, Overview, Reply};
+use roundel_base::integrity::COUNTER_FOREIGN_STORE;
+use roundel_base::internal::InternalCall;
 use roundel_base::keys::COUNTER_AWAITS_ADMISSION;
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::Code;
@@ -28,6 +30,8 @@ use roundel_wire::jsonrpc::Code;
 const STOP_DELAY: Duration = Duration::from_secs(1);
 /// Root stops this process, or reports a failure, within this many periods.
 const ROOT_POLLS: (u32, Duration) = (40, Duration::from_secs(15));
+const NOT_HANDED_OVER: &str = "It has records that it has set aside or has yet to take over. No \
+    other board gets them. `roundel check` says more.";
 const SCOPE: &str = "Its files, keys, password, cluster key and identity are deleted for good. \
     They are not overwritten, so special tools may still recover them. Disks that are not attached \
     keep their data. If somebody may have copied the cluster key, also revoke the board.";
@@ -63,8 +67,9 @@ struct Plan {
 }
 
 impl Plan {
-    /// `storage` is `None` unless the board runs the SD card image.
-    fn new(overview: &Overview, storage: Option<&Storage>) -> Self {
+    /// `has_aside`: the board has set records aside. `storage` is `None` unless it runs the SD
+    /// card image.
+    fn new(overview: &Overview, has_aside: bool, storage: Option<&Storage>) -> Self {
         let counter = |name| overview.counters.iter().find(|it| it.0 == name);
         let others = overview.members.iter().filter(|it| it.id != overview.id);
         let mut holders = others.filter(|it| it.standing.is_storage_member());
@@ -95,6 +100,10 @@ impl Plan {
                 overview.health.items
             )
         });
+        if has_aside || counter(COUNTER_FOREIGN_STORE).is_some() {
+            plan.discards = true;
+            plan.warnings.push(NOT_HANDED_OVER.to_owned());
+        }
         if plan.leaves && !has_receiver {
             plan.refuse(
                 "the other boards are offline, so this one cannot hand its data over; switch them \
@@ -229,7 +238,11 @@ impl<'a> Erasure<'a> {
             return Err(Failure::new(Code::Unavailable, reason));
         }
         let storage = self.machine().map(|it| it.report().storage);
-        Ok(Plan::new(&overview, storage.as_ref()))
+        // A revoked board lists none, but its plan warns of a loss anyway.
+        let aside = Call::Check(InternalCall::Aside(None));
+        let aside = self.service.board.call(aside).await;
+        let has_aside = matches!(aside, Ok(Reply::Page { items, .. }) if !items.is_empty());
+        Ok(Plan::new(&overview, has_aside, storage.as_ref()))
     }
 
     /// Takes the board up to the point at which its files may be deleted.

@@ -18,6 +18,7 @@ mod environment;
 mod client;
 mod copy;
 mod council;
+mod erasure;
 mod executor;
 mod health;
 mod line;
