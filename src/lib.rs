@@ -118,6 +118,7 @@
 //! | boards that wait to be accepted; cloned cards | `proto/board/{waiting,identity}` |
 //! | whether a board serves, waits or is out | `proto/board/{activity,exclusion}` |
 //! | membership: the roster (a CRDT), join, merge, leave | `proto/roster/`, `proto/board/member/` |
+//! | which ring stays; what a joining board adds | `proto/board/{weight,integrity/import/}` |
 //! | failure detection (SWIM) | `proto/detector/` |
 //! | the replicas of a key; Chord routing | `proto/placement/`, `proto/ring/` |
 //! | quorum reads and writes, scans | `proto/replication/`, `proto/board/bucket/` |
@@ -161,6 +162,8 @@
 //! - Data counts as durable only after the store has confirmed it. The outcome of a failed commit
 //!   is *indeterminate*, and is never reported as undone.
 //! - Failure detection never changes the roster, and only the roster determines the replicas.
+//! - A board enters a ring with no record in effect that was written outside it. Such a record
+//!   removes nothing there, and replaces no file.
 //! - Equal rosters give equal placement on every board.
 //! - A board drops an item for which it is not a replica only after every replica has confirmed
 //!   it, or, for an old hint, after a write quorum has.

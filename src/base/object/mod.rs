@@ -6,6 +6,7 @@
 //!
 //! | Own key | Value |
 //! |---|---|
+//! | `a` name `/` origin | the claim of a joining board to a bucket's name (`proto/board`) |
 //! | `b` bucket | [`Bucket`] |
 //! | `m` bucket `/` key NUL upload | [`Upload`]: a multipart upload in progress |
 //! | `o` bucket `/` key | [`Object`] |

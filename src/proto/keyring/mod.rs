@@ -10,9 +10,9 @@
 //!
 //! A board without a key generates one, so it always has a ring, even if only of itself. Boards
 //! that hold pairing keys (`pairing`) exchange them, encrypted, whenever they meet, and agree on
-//! the one that takes precedence. The key of a ring that is in use beats that of a new board; then
-//! the higher epoch wins, then the higher key id. Each board passes on the key it adopted, so all
-//! unconfirmed boards converge on one key.
+//! the one that takes precedence. The key of the ring with more data wins, then that of a ring
+//! that is in use, then the higher epoch, then the higher key id. Each board passes on the key it
+//! adopted, so all unconfirmed boards converge on one key.
 //!
 //! A member with an older key of the ring receives the current one on its next link. A replaced key
 //! remains valid for [`limit::PREVIOUS_KEY_TIME`], for members only. Of two keys, the one that
