@@ -83,6 +83,8 @@ pub(in crate::board) struct Recovery {
     next_round_at: Time,
     /// Boards that the owner has declared lost, by a call to this board.
     lost: BTreeSet<Id>,
+    /// Revoked boards, which count as lost. Every board stores them with its keys.
+    revoked: Vec<Id>,
     /// Offline boards whose reports the last round needed.
     missing: Vec<Id>,
 }
@@ -154,7 +156,7 @@ impl Recovery {
         let round = self.round.take_if(|round| round.is_over(cx))?;
         self.missing.clear();
         let is_confirmed = round.first.as_ref().map(|first| round.agrees_with(first));
-        match (round.verdict(cx, known_voters), is_confirmed) {
+        match (round.verdict(cx, known_voters, &self.revoked), is_confirmed) {
             (Verdict::Missing(mut boards), _) => {
                 boards.retain(|id| *id != cx.me && !cx.is_online(id));
                 self.missing = boards;
@@ -198,7 +200,7 @@ impl Round {
 
     /// Draws the conclusion from the reports. `known_voters` are waited for if no board reports a
     /// log.
-    fn verdict(&self, cx: &Context, known_voters: Vec<Id>) -> Verdict {
+    fn verdict(&self, cx: &Context, known_voters: Vec<Id>, revoked: &[Id]) -> Verdict {
         let epochs = || self.reports.values().map(|(epoch, _)| *epoch);
         let epoch = epochs().max().unwrap_or_default();
         let logs = self.logs(epoch);
@@ -227,6 +229,7 @@ impl Round {
             None => needed.extend(known_voters),
         }
         needed.retain(|id: &Id| !self.reports.contains_key(id) && !lost.contains(id));
+        needed.retain(|id| !revoked.contains(id));
         if !needed.is_empty() {
             return Verdict::Missing(needed.into_iter().collect());
         }
@@ -253,6 +256,16 @@ impl Strong {
             self.start_recovery_round(cx, None);
             self.ensure_leader(cx);
             self.process(cx);
+        }
+    }
+
+    /// Sets the revoked boards, ordered by id, and stops waiting for them.
+    pub(in crate::board) fn set_revoked(&mut self, cx: &mut Context, revoked: Vec<Id>) {
+        let known = std::mem::replace(&mut self.recovery.revoked, revoked.clone());
+        for id in revoked.iter().filter(|id| known.binary_search(id).is_err()) {
+            if self.recovery.missing.contains(id) {
+                self.declare_lost(cx, id);
+            }
         }
     }
 
