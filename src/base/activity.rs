@@ -111,4 +111,6 @@ pub enum KeyCall {
     StartNewRing,
     /// Lists the [`ExcludedBoard`]s.
     Excluded,
+    /// Lists the [`Outsiders`](crate::outsider::Outsiders).
+    Outsiders,
 }

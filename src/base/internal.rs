@@ -58,6 +58,8 @@ pub enum InternalReply {
     Pair(PairState),
     /// The boards that take no part in the ring.
     Excluded(Vec<ExcludedBoard>),
+    /// The other rings on the LAN, and the waiting boards of earlier releases.
+    Outsiders(crate::outsider::Outsiders),
     /// `None` while a board that is left alone has yet to find out.
     Incomplete(Option<Box<IncompleteFiles>>),
 }

@@ -21,6 +21,7 @@ pub mod merge;
 pub mod mount;
 pub mod mtime;
 pub mod object;
+pub mod outsider;
 pub mod owner;
 pub mod pace;
 pub mod pair;

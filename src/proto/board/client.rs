@@ -68,6 +68,9 @@ impl Board {
             Call::Check(InternalCall::Key(KeyCall::Excluded)) => Ok(Some(Reply::Check(
                 InternalReply::Excluded(self.excluded_boards()),
             ))),
+            Call::Check(InternalCall::Key(KeyCall::Outsiders)) => Ok(Some(Reply::Check(
+                InternalReply::Outsiders(self.list_outsiders()),
+            ))),
             Call::Check(call) => self.integrity.handle_call(&mut self.cx, id, call),
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),

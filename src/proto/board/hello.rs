@@ -150,27 +150,30 @@ impl Board {
         if let Some(hello) = &hello {
             self.note_attempt(hello);
             self.note_closed_ring(hello);
+            self.note_other_ring(hello, with_port(remote, hello.contact.endpoint.port()));
         }
         let has_room = self.has_room_for_code();
-        let is_code_link = Cell::new(false);
+        let grounds = Cell::new(None);
         let mut step = handshake.handle(
             message,
             &HandshakeContext {
                 signer: self.signer.as_ref(),
                 keyring: self.keys.keyring(),
                 admits: &|hello, key| {
-                    let admission = self.admission(hello, key, pairing_state);
-                    is_code_link.set(has_room && admission == Some(Admission::Code));
-                    is_code_link.get()
-                        || admission.is_some_and(|admission| admission != Admission::Code)
+                    grounds.set(self.admission(hello, key, pairing_state));
+                    grounds.get().is_some_and(|how| match how {
+                        Admission::Code => has_room,
+                        _ => !self.needs_acceptance(hello, how),
+                    })
                 },
             },
         );
-        if is_code_link.get() {
+        let grounds = grounds.get();
+        if has_room && grounds == Some(Admission::Code) {
             self.note_code_link(id);
         }
         if let (Err(error), Some(hello)) = (&step, &hello)
-            && let Some(refusal) = self.turn_down(&mut handshake, hello, remote, error)
+            && let Some(refusal) = self.turn_down(&mut handshake, hello, remote, error, grounds)
         {
             step = Ok(Step::Send(Box::new(refusal)));
         }
@@ -189,24 +192,28 @@ impl Board {
     }
 
     /// Records the hello of a board that is not admitted. Returns the refusal to send, if any.
+    /// `grounds` are those on which its keys would admit it.
     fn turn_down(
         &mut self,
         handshake: &mut Handshake,
         hello: &Hello,
         remote: SocketAddr,
         error: &HandshakeError,
+        grounds: Option<Admission>,
     ) -> Option<Message> {
         let id = hello.contact.id;
         let is_own_cluster = hello.cluster_name == self.cx.settings.cluster_name;
         match error {
             HandshakeError::Key if !self.is_out() => {
                 let endpoint = with_port(remote, hello.contact.endpoint.port());
-                match self.is_returning(hello) {
+                let is_held = grounds.is_some_and(|how| self.needs_acceptance(hello, how));
+                match is_held || self.may_return(hello) {
                     true => self.keys.list_as_waiting(self.cx.now.time, hello, endpoint),
                     false => self
                         .keys
                         .record_join_request(self.cx.now.time, hello, endpoint),
                 }
+                self.note_refused_release(hello);
             }
             // An older board hangs up before it proves anything, so its name is not verified.
             HandshakeError::Versions { .. } if self.cx.files.is_raised && is_own_cluster => {
@@ -232,12 +239,17 @@ impl Board {
             && (hello.cluster.as_ref()).is_some_and(|it| !self.cx.is_own_ring(&it.id));
         let id = &hello.contact.id;
         let is_member = self.cx.is_member(id) && !has_moved;
-        let admission = match self.keys.is_accepted(id) && self.is_returning(hello) {
+        let admission = match self.keys.is_accepted(id) && self.may_return(hello) {
             true => (!self.keys.is_revoked(id)).then_some(Admission::Member),
             false => self.keys.admission(hello, key, mine, is_member),
         };
         // A board that is out only listens for the news that its revocation came from a thief.
         admission.filter(|how| !self.is_out() || (*how == Admission::Member && key.is_none()))
+    }
+
+    /// Returns whether an acceptance lets a former member in with the key that it has.
+    fn may_return(&self, hello: &Hello) -> bool {
+        self.is_returning(hello) && !self.has_other_owner(hello)
     }
 
     fn apply_handshake_step(&mut self, id: LinkId, step: Result<Step, HandshakeError>) {
@@ -289,12 +301,11 @@ impl Board {
             self.note_unencrypted(&hello);
             return self.links.drop_link(&mut self.cx, id, true);
         }
-        if admission == Admission::Member
-            && self.keys.is_accepted(&peer)
-            && self.is_returning(&hello)
+        if admission == Admission::Member && self.keys.is_accepted(&peer) && self.may_return(&hello)
         {
             self.keys.readmit(&peer);
         }
+        self.note_arrival(&hello, admission);
         let up = keys.is_some();
         if up && session::is_raised(&hello.versions) && !self.follow_raised(&hello) {
             return self.links.drop_link(&mut self.cx, id, true);
@@ -315,6 +326,8 @@ impl Board {
                 endpoint,
                 credential: None,
                 can_encrypt,
+                is_same_ring: (hello.cluster.as_ref())
+                    .is_some_and(|it| self.cx.is_own_ring(&it.id)),
                 is_confirmed: hello.door == PairingState::Shut,
                 is_untrusted: kid.is_some_and(|kid| self.keys.is_compromised(&kid)),
                 privacy_sent: None,

@@ -29,9 +29,10 @@
 //! `hello` runs the link handshake, and `identity` handles a cloned SD card. `key`, `code`,
 //! `rotation`, `owner`, `privacy`, `fingerprint` and `waiting` manage the cluster keys, pairing and
 //! access. `exclusion` handles former boards, and `activity` says what this board does now.
-//! `weight` decides which of two rings stays. `routing`, `pointers` and `walk` maintain the ring
-//! pointers. `overview` builds the status report, and `outbox` holds
-//! the output queues, which `output` drains.
+//! `weight` decides which of two rings stays, and `outsider` handles rings that stay apart and
+//! boards of earlier releases. `routing`, `pointers` and `walk` maintain the ring pointers.
+//! `overview` builds the status report, and `outbox` holds the output queues, which `output`
+//! drains.
 //!
 //! A board starts with [`Board::new`], followed by [`Board::handle_opened`] with the stored state.
 //! With a stored roster it resumes its membership at once and reconnects to the other members.
@@ -72,6 +73,7 @@ mod message;
 mod notice;
 mod outbox;
 mod output;
+mod outsider;
 mod overview;
 mod own;
 mod owner;
@@ -146,6 +148,7 @@ pub struct Board {
     identity: identity::Identity,
     waiting: waiting::Waiting,
     weights: weight::Weights,
+    outsiders: outsider::OutsiderState,
     exclusions: exclusion::Exclusions,
     reset: reset::Reset,
     privacy: privacy::PrivacySync,
@@ -193,6 +196,7 @@ impl Board {
             identity: identity::Identity::default(),
             waiting: waiting::Waiting::default(),
             weights: weight::Weights::default(),
+            outsiders: outsider::OutsiderState::default(),
             exclusions: exclusion::Exclusions::default(),
             reset: reset::Reset::default(),
             rotation: None,
@@ -311,7 +315,7 @@ impl Board {
         if !is_ours || hint.kind == HintKind::ByeBye || self.cx.phase == Phase::Departed {
             return;
         }
-        if self.links.is_own_address(&hint.endpoint) || self.should_ignore_hint(hint) {
+        if self.links.is_own_address(&hint.endpoint) {
             return;
         }
         if let SocketAddr::V6(v6) = hint.endpoint
@@ -321,7 +325,9 @@ impl Board {
             // A link-local address is useless without the interface that it belongs to.
             return;
         }
-        if hint.node == self.cx.me {
+        if self.should_ignore_hint(hint) {
+            self.probe_outsider(hint);
+        } else if hint.node == self.cx.me {
             if hint.endpoint != self.cx.settings.endpoint {
                 self.links.open_link(&mut self.cx, hint.endpoint, None);
             }

@@ -9,8 +9,10 @@
 //! time.
 //!
 //! Confirming a paired ring is also a rotation. Any board admitted during pairing, or a man in the
-//! middle, may know the key that the boards agreed on. The next key is sealed only for the current
-//! members, which are the boards that the fingerprint covers.
+//! middle, may know the key that the boards agreed on. The next key is sealed only for the members
+//! that are online, and the confirmation covers those that acknowledge it. An offline member may be
+//! a visitor's board, so it is removed, and waits to be accepted when it returns. It may also be
+//! the owner's, so the ring awaits it like any removed board, and frees none of its blocks.
 //!
 //! A revocation is a rotation that excludes a board. The board is removed from the roster, its
 //! links close at once, and its hellos are refused. The previous key expires after half a minute.
@@ -52,8 +54,12 @@ enum Purpose {
     Renew,
     /// Excludes a board or a client, which may know all earlier keys.
     Revoke,
-    /// Ends pairing for these members. Other boards may know all earlier keys.
-    Confirm(Vec<Id>),
+    /// Ends pairing. Boards that are not present may know all earlier keys.
+    Confirm {
+        members: Vec<Id>,
+        /// The other members that were online at the start.
+        present: Vec<Id>,
+    },
 }
 
 impl Rotation {
@@ -61,7 +67,7 @@ impl Rotation {
     /// a confirmation runs.
     pub(super) fn includes(&self, board: Option<Id>) -> bool {
         match &self.purpose {
-            Purpose::Confirm(members) => board.is_some_and(|id| members.contains(&id)),
+            Purpose::Confirm { present, .. } => board.is_some_and(|id| present.contains(&id)),
             Purpose::Renew | Purpose::Revoke => true,
         }
     }
@@ -185,7 +191,8 @@ impl Board {
             self.cx.check_ring()?;
         }
         let kid = self.keys.begin_closed(self.cx.rng.random());
-        self.begin_rotation(call, kid, Purpose::Confirm(members));
+        let present = self.cx.online_peers();
+        self.begin_rotation(call, kid, Purpose::Confirm { members, present });
         Ok(None)
     }
 
@@ -257,12 +264,17 @@ impl Board {
     }
 
     /// Expels all revoked boards. They may still be members, if they were revoked by another ring
-    /// that has since merged with this one.
+    /// that has since merged with this one. None can return, so nothing waits for them any longer,
+    /// even if they were removed earlier.
     pub(super) fn expel_revoked(&mut self) {
         let revoked: Vec<Id> = self.keys.revoked().copied().collect();
-        for id in revoked {
-            self.expel_board(id);
+        for id in &revoked {
+            self.expel_board(*id);
+            if self.files.stop_awaiting(&mut self.cx, id) {
+                self.files.note_garbage(&mut self.cx);
+            }
         }
+        self.strong.set_revoked(&mut self.cx, revoked);
     }
 
     fn expel_board(&mut self, id: Id) {
@@ -409,7 +421,7 @@ impl Board {
                 Err(Unavailability::RotationSuperseded.into()),
             );
         }
-        if let Purpose::Confirm(members) = rotation.purpose {
+        if let Purpose::Confirm { members, present } = rotation.purpose {
             if self.cx.member_ids() != members {
                 // A new member would receive the key without the owner having checked it. The next
                 // key stays unused, as if this board had stopped halfway.
@@ -420,15 +432,56 @@ impl Board {
             }
             self.keys.confirm();
             if !self.cx.is_partial() {
-                self.keys
-                    .record_members(members.into_iter().chain([self.cx.me]));
-                self.drop_excluded_links(None, false);
+                // A board that was just unplugged still counts as online.
+                let acked = present
+                    .into_iter()
+                    .filter(|id| !rotation.waiting.contains(id));
+                self.cover_only(acked.chain([self.cx.me]).collect());
             }
         }
         if self.keys.advance(self.cx.now.time) {
             self.keys_changed();
         }
         self.answer_when_stored(rotation.call);
+    }
+
+    /// Makes these boards the members of the confirmed ring, and removes all others.
+    fn cover_only(&mut self, covered: Vec<Id>) {
+        for id in self.cx.member_ids() {
+            if !covered.contains(&id) {
+                self.expel_board(id);
+            }
+        }
+        self.keys.record_members(covered);
+        self.drop_excluded_links(None, false);
+    }
+
+    /// Parts from the boards that this one had paired with, after a ring has accepted only it.
+    ///
+    /// If that is its own ring, which was confirmed without it, this board returns like any removed
+    /// member. Its records are then that ring's, and not those of a newcomer. Otherwise, or if it
+    /// has removed members of that ring, it gives up its roster.
+    pub(super) fn leave_paired_boards(&mut self, key_link: LinkId) {
+        let is_same_ring = (self.links.session(key_link)).is_some_and(|it| it.is_same_ring);
+        let mut entries = self.cx.roster.iter().flat_map(|it| it.state().entries);
+        let has_removed = entries.any(|it| !it.standing.belongs() && !self.keys.is_unknown(&it.id));
+        let absent = self.unknown_members();
+        // A returning board drops a record that a witness lacks. If all replicas of a key were left
+        // out together, a member that never had the key would pass for such a witness.
+        let has_witnesses = absent.is_empty() || self.cx.is_fully_replicated();
+        if is_same_ring && has_witnesses && !has_removed && self.keys.was_left_out(&self.cx.me) {
+            for id in absent {
+                self.expel_board(id);
+            }
+        } else {
+            self.member.yield_cluster(&mut self.cx);
+            if is_same_ring {
+                // The two sides may have declared each other down, which only a renewal undoes.
+                let renewal = self.cx.detector.me().renewal + 1;
+                self.member.reset_detector(&mut self.cx, renewal);
+                self.member.contact_changed(&mut self.cx);
+            }
+        }
     }
 
     /// Handles a change of this board's keys. Linked boards are informed, and pairing links are

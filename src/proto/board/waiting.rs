@@ -65,6 +65,7 @@ impl Board {
             (COUNTER_LEFT_BEHIND, u64::from(is_left_behind)),
             (COUNTER_BOARDS_WAITING, self.waiting_boards().count() as u64),
             (COUNTER_BOARDS_EXCLUDED, self.running_outside_count() as u64),
+            self.other_rings_counter(),
         ];
         counters.into_iter().filter(|(_, count)| *count > 0)
     }

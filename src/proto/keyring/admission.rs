@@ -111,6 +111,17 @@ impl Keys {
         self.is_dirty |= self.lineage.note_known(id);
     }
 
+    /// Returns whether the ring was confirmed without this board, which has not had its key since.
+    /// After a revocation or an import, a board may be unknown for other reasons.
+    pub(crate) fn was_left_out(&self, id: &Id) -> bool {
+        self.is_unknown(id) && self.revoked.is_empty() && !self.awaits_members()
+    }
+
+    /// Drops the join request of a board that no longer asks.
+    pub(crate) fn withdraw_request(&mut self, id: &Id) {
+        self.join_requests.remove(id);
+    }
+
     /// Lists the sender of a hello for the owner to accept.
     pub(crate) fn list_as_waiting(&mut self, now: Time, hello: &Hello, endpoint: SocketAddr) {
         let id = hello.contact.id;

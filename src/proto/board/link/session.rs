@@ -38,6 +38,8 @@ pub(in crate::board) struct LinkSession {
     pub(in crate::board) endpoint: SocketAddr,
     /// The owner's credential that was last sent or received.
     pub(in crate::board) credential: Option<Credential>,
+    /// The peer was in this board's ring at its hello.
+    pub(in crate::board) is_same_ring: bool,
     /// The peer had a confirmed key at its hello.
     pub(in crate::board) is_confirmed: bool,
     /// Both boards list protocol 5.

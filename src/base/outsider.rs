@@ -1,0 +1,50 @@
+//! What a board knows about the boards of its cluster name that are outside its ring.
+//!
+//! The layers share these values, but they are not part of the stable interface. They come from
+//! hellos that are not authenticated. `proto/board/outsider` collects them.
+
+use crate::endpoint::{Name, SocketAddr};
+use crate::id::Id;
+use crate::member::ClusterId;
+
+/// The counter of an overview that is present while another ring of this name is on the LAN.
+pub const COUNTER_OTHER_RINGS: &str = "other_rings";
+
+/// The outsiders that concern the owner.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outsiders {
+    /// One board of each other ring.
+    pub rings: Vec<OtherRing>,
+    /// The waiting boards that run an earlier release and bring data.
+    pub older: Vec<Id>,
+}
+
+/// A ring of this cluster name that has its own cluster key, and does not ask to join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OtherRing {
+    /// The ring's id.
+    pub ring: ClusterId,
+    /// The id of one of its boards.
+    pub board: Id,
+    /// That board's name.
+    pub name: Name,
+    /// That board's address.
+    pub endpoint: SocketAddr,
+    /// The step that makes the two rings one.
+    pub step: MergeStep,
+}
+
+/// The step that makes two rings one. Only a board that is alone can ask to join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MergeStep {
+    /// This board should ask: the other ring has several boards, or only that one has data.
+    JoinHere,
+    /// The other board should ask, for the same reasons.
+    JoinThere,
+    /// Both are alone, and only the owner knows which one is being added.
+    JoinEither,
+    /// Both have several boards, so those of one ring must import the key of the other.
+    ImportEverywhere,
+    /// This board is the one to ask, but cannot, because its configuration sets its key.
+    Import,
+}
