@@ -244,3 +244,27 @@ fn strong_keys_work_in_the_ring_and_on_the_reset_board_whichever_is_revoked() {
         }
     }
 }
+
+/// The owner's removal is not stored, but a revocation is.
+#[test]
+fn strong_keys_do_not_wait_for_a_revoked_board_after_a_restart() {
+    for (revoked, other) in [(0, 1), (1, 0)] {
+        let mut world = ring(2);
+        world.put(0, "strong/x", "v").unwrap();
+        discover(&mut world);
+        world.kill(revoked);
+        world.run_for(SECOND * 20);
+        // The power fails once the revocation is stored, and before the strong keys are recovered.
+        let before = world.nodes[other].storage.clone();
+        rotate(&mut world, other, Some(revoked));
+        world.kill(other);
+        let keyring = world.nodes[other].storage.keyring.take();
+        world.nodes[other].storage = before;
+        world.nodes[other].storage.keyring = keyring;
+        world.start(other);
+        discover(&mut world);
+        let put = (0..3).find_map(|_| world.put(other, "strong/y", "v").ok());
+        assert!(put.is_some());
+        assert_eq!(world.get(other, "strong/x").unwrap(), r#""v""#);
+    }
+}

@@ -452,6 +452,29 @@ fn nothing_is_freed_for_a_removed_board_until_the_owner_gives_it_up() {
     );
 }
 
+#[test]
+fn revoking_a_removed_board_ends_the_wait_on_every_board() {
+    let mut world = ring(4);
+    put(&mut world, 0, "a", (1, 9_000)).unwrap();
+    world.run_for(SECOND);
+    world.kill(3);
+    delete(&mut world, 0, "a");
+    world.run_for(CYCLES * 2);
+    assert_eq!(waits_for(&mut world, 1), [world.nodes[3].id]);
+    world.kill(2);
+    crate::key::rotate(&mut world, 0, Some(3));
+    world.start(2);
+    world.run_for(CYCLES);
+    assert_eq!(blocks(&world)[..3], [0; 3]);
+    for at in 0..3 {
+        assert_eq!(waits_for(&mut world, at), []);
+        world.kill(at);
+        world.start(at);
+        world.run_for(SECOND * 5);
+        assert_eq!(waits_for(&mut world, at), []);
+    }
+}
+
 /// Two boards copy objects during a partition and are removed. The others delete the originals.
 #[test]
 fn copies_made_by_removed_boards_keep_their_blocks() {

@@ -269,7 +269,7 @@ fn confirmation_fails_if_a_board_joins_meanwhile() {
 }
 
 #[test]
-fn offline_member_receives_the_confirmed_key_on_return() {
+fn offline_member_receives_the_confirmed_key_only_once_it_is_accepted() {
     let mut world = pairing(3);
     world.start_all();
     world.run_for(SECOND * 3);
@@ -278,6 +278,10 @@ fn offline_member_receives_the_confirmed_key_on_return() {
     world.request(0, Call::Confirm { seen: None }).unwrap();
     world.run_for(limit::REVOKED_KEY_TIME + SECOND);
     world.start(2);
+    world.run_for(SECOND * 15);
+    assert_eq!(key_names(&world, &[0, 1, 2]).len(), 2);
+    let id = world.nodes[2].id;
+    world.request(0, Call::Accept { id }).unwrap();
     world.run_for(SECOND * 15);
     assert_eq!(key_names(&world, &[0, 1, 2]).len(), 1);
     assert!(world.board(2).keys().is_confirmed());

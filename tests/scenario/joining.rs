@@ -193,6 +193,10 @@ fn board_that_missed_the_confirmation_brings_no_other_board_and_no_password() {
         run_searches(&mut world, 2 * (round % 2));
         world.heal();
         run_searches(&mut world, 3);
+        let id = world.nodes[1].id;
+        assert!(waiting(&mut world, 0).contains(&id));
+        world.request(0, Call::Accept { id }).unwrap();
+        run_searches(&mut world, 2);
         assert!(is_one_ring(&mut world, &[0, 1]));
         assert_ne!(current_kid(&world, 2), current_kid(&world, 0));
         assert_ne!(world.board(2).activity(), Activity::Out);
@@ -200,7 +204,7 @@ fn board_that_missed_the_confirmation_brings_no_other_board_and_no_password() {
         assert_eq!(waiting(&mut world, 0), [id]);
         world.request(0, Call::Accept { id }).unwrap();
         run_searches(&mut world, 2);
-        assert!(is_one_ring(&mut world, &all(3)));
+        assert!(is_one_ring(&mut world, &all(3)) && world.is_converged(&all(3)));
         assert!(world.nodes.iter().all(|it| it.storage.owner.is_none()));
     }
 }

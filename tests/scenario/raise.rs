@@ -100,7 +100,8 @@ fn board_that_is_not_ready_stays_outside_with_its_data_until_it_is() {
     assert!((0..2).any(|at| problems(&mut world, at).iter().any(is_named)));
 
     world.board_mut(2).handle_trial_end();
-    world.announce(2);
+    // It still lacks protocol 10, and brings data.
+    crate::outsider::accept(&mut world, 0, 2);
     world.converge(&all(3), SECOND * 60);
     assert_eq!(get(&mut world, 2, "a"), Ok(1));
     assert_eq!(world.get(0, "own").unwrap(), "\"value\"");

@@ -466,7 +466,7 @@ impl Board {
             }
             self.key_store.follows_roster = !self.cx.is_alone();
             self.waiting = Default::default();
-            self.member.yield_cluster(&mut self.cx);
+            self.leave_paired_boards(key_link);
         }
         if admission != Admission::Member {
             // Admitting a board must not admit the scripts that it brings along.
