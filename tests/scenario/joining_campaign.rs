@@ -31,7 +31,7 @@ const STEPS: usize = 24;
 const SEEDS: u64 = 20;
 const SEEDS_LONG: u64 = 10_000;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 6] = [1_025, 1_680, 2_807, 3_242, 3_399, 9_379];
+const SAVED_SEEDS: [u64; 9] = [89, 201, 1_025, 1_170, 1_680, 2_807, 3_242, 3_399, 9_379];
 /// The searches of discovery within which the boards must have found their rings.
 const SEARCHES_MAX: usize = 6;
 
@@ -188,7 +188,8 @@ impl Home {
         let was_confirmed = self.is_confirmed(at);
         let is_done = succeeds(&mut self.world, at, Call::Confirm { seen: None });
         if is_done && !was_confirmed {
-            self.approved.extend(shown.iter().map(|it| it.id));
+            let present = shown.iter().filter(|it| it.alive);
+            self.approved.extend(present.map(|it| it.id));
             self.approved.insert(self.world.nodes[at].id);
         }
         is_done
@@ -255,8 +256,14 @@ impl Home {
             return Some("two boards have one identity".into());
         }
         let outdated = self.outdated();
-        for mut boards in rings.values().cloned() {
-            boards.retain(|at| !outdated.contains(at));
+        for (key, mut boards) in rings.clone() {
+            // A board that knows that a confirmation has removed it waits for that ring alone.
+            let is_removed = |world: &mut World, at: usize| {
+                let (overview, id) = (world.overview(at), world.nodes[at].id);
+                let is_listed = overview.members.iter().any(|it| it.id == id);
+                key.is_none() && rings.len() > 1 && overview.cluster.is_some() && !is_listed
+            };
+            boards.retain(|at| !outdated.contains(at) && !is_removed(&mut self.world, *at));
             let ids = BTreeSet::from_iter(boards.iter().map(|at| self.world.nodes[*at].id));
             for at in &boards {
                 let members = self.world.overview(*at).members.into_iter();
