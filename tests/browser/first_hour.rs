@@ -188,18 +188,32 @@ fn separately_claimed_board_joins_ring_from_its_page() {
         let claimed = ring.board(1).call("confirm_cluster", json!({}));
         assert_eq!(claimed.expect("it is alone")["access"], "keyed");
         browser.open(&second);
-        browser.wait(
-            "what is there",
-            &has_text("banner", "Boards of another ring on this LAN: "),
-        );
+        // The other board is probed at its second announcement.
+        until("the other ring is reported", DEADLINE * 4, || {
+            let text = browser.text("#banner");
+            text.contains("Join them…").then_some(()).ok_or(text)
+        });
+        browser.wait_for_text("#banner", "is in another ring of this name");
+        browser.click("#banner summary");
+        browser.click("#banner details button:last-child");
+        browser.wait_for_text("#sure-title", "Keep them apart?");
+        browser.click("#sure-go");
+        browser.wait("no problem", "!document.getElementById('key-apart').hidden");
+        assert!(!browser.text("#banner").contains("another ring"));
+        let undone = ring.board(1).call("keep_apart", json!({"undo": true}));
+        undone.expect("the board's own user is an administrator");
+        browser.wait_for_text("#banner", "Join them…");
         browser.capture_viewport("join-them");
         browser.click("#banner button");
+        browser.wait_for_text("#sure", "gives up its password");
         browser.click("#sure-go");
         browser.wait("it asks", &has_text("banner", "Waiting for approval"));
         browser.wait_for_text("#banner", "Open that ring");
         browser.open("https://10.0.0.1:38400/presentation");
         browser.wait("it asks", &has_text("banner", "attic asks to join"));
         browser.click("#banner button");
+        browser.wait_for_text("#sure", "same rights");
+        assert!(!browser.text("#sure").contains("erase"));
         browser.click("#sure-go");
         ring.settle(2);
         let lamp = ring.board(1).call("get", json!({"key": "lamp"}));

@@ -429,3 +429,19 @@ fn removed_board_is_not_offered_as_a_ring_to_join() {
         });
     });
 }
+
+#[test]
+fn confirmation_names_the_offline_board_that_it_leaves_out() {
+    exclusive(|| {
+        let mut ring = Ring::of(&["calm-heron", "attic"]);
+        ring.board(1).kill();
+        let browser = Browser::start();
+        browser.open(&ring.board(0).page());
+        browser.wait_for_text("#banner", "attic is offline");
+        browser.wait_for_text("#banner", "Confirm this ring");
+        browser.click("#banner button");
+        browser.wait_for_text("#sure", "Offline, and so not included: attic.");
+        browser.click("#sure-go");
+        browser.wait_for_text("#banner", "attic was removed");
+    });
+}

@@ -8,20 +8,40 @@ fn ring() -> FakeBoard {
     let asking = json!({"id": "c".repeat(64), "name": "roof", "addr": "fd00::3", "port": 38400});
     FakeBoard::new(move |method, _| match method {
         "get_cluster_state" => result(cluster_state()),
-        "get_key_state" | "revoke_node" | "accept_node" => result(json!({
+        "get_key_state" | "revoke_node" | "accept_node" | "ask_to_join" => result(json!({
             "access": "keyed", "kid": "ab", "epoch": 2, "previous": null, "window_s": 0,
             "members": 2, "asking": [asking], "code": null, "revoked": [],
         })),
+        "_get_health" => {
+            result(json!({"alerts": [{"details": {"warning": "roof runs an earlier release"}}]}))
+        }
         "make_join_code" => result(json!({"code": "1234-5678", "left_s": 600, "attempts": 5})),
         _ => error(-32_601, Value::Null),
     })
 }
 
 #[test]
-fn join_code_comes_with_the_warning_about_a_trial_backup() {
+fn join_code_comes_without_a_warning() {
     let output = ring().run(&["key", "code"]);
     assert_eq!(text(&output.stdout), "1234-5678\n");
-    assert!(text(&output.stderr).contains("erase that board first"));
+    assert!(!text(&output.stderr).contains("erase"));
+}
+
+#[test]
+fn show_repeats_the_warning_about_an_earlier_release() {
+    let output = ring().run(&["key", "show"]);
+    assert!(text(&output.stderr).contains("roof runs an earlier release"));
+}
+
+#[test]
+fn join_says_what_the_board_gives_up_and_asks_first() {
+    let fake = ring();
+    let output = fake.run(&["key", "join"]);
+    assert_ne!(code(&output), 0);
+    assert!(text(&output.stderr).contains("gives up its password"));
+    assert!(!fake.requests().concat().contains("ask_to_join"));
+    assert_eq!(code(&fake.run(&["key", "join", "--yes"])), 0);
+    assert!(fake.requests().concat().contains("ask_to_join"));
 }
 
 #[test]

@@ -330,7 +330,7 @@ fn key_import_replaces_existing_cluster_key() {
     let output = roundel(&["key", "import", &file, "--data", &data], b"");
     assert_eq!(code(&output), 0);
     assert!(text(&output.stderr).contains("if a revoked board has this key"));
-    assert!(text(&output.stderr).contains("erase that board first"));
+    assert!(text(&output.stderr).contains("brings its data into the ring"));
     let again = roundel(&["key", "import", &file, "--data", &data], b"");
     assert_eq!(text(&again.stderr), "", "the board stays in its ring");
     assert_eq!(key(&["export", "--data", &data]), stored);

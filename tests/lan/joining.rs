@@ -84,10 +84,9 @@ fn waiting_boards_are_a_problem_on_both_sides_until_the_printed_command_is_run()
         assert!(nodes[1..].iter().all(|it| status.contains(&it.id[..8])));
         let is_misleading = status.contains("revoked") || status.contains("key confirm");
         assert!(!is_misleading, "{status}");
-        assert!(status.contains("erase that board first"), "{status}");
+        assert!(!status.contains("erase that board first"), "{status}");
     }
-    assert!(status.contains("erase that board first"), "{status}");
-    assert!(status.contains("copy any other files"), "{status}");
+    assert!(!status.contains("erase that board first"), "{status}");
     shell(&lab, 0, command.unwrap()).unwrap();
     ring::wait_for_ring(&nodes, TIMEOUT);
     assert_has_all(&lab, &nodes, &["brought"]);
@@ -104,14 +103,48 @@ fn confirmed_board_beside_another_ring_is_told_how_to_join_it() {
     drop(first);
     let second = Node::start(&lab, 1);
     second.call("confirm_cluster", json!({})).unwrap();
-    let _first = Node::start(&lab, 0);
+    let first = Node::start(&lab, 0);
     // A confirmed board refuses a join code, so that must not be the only advice.
     wait::until("doctor names the step", TIMEOUT, || {
         let report = shell(&lab, 1, "roundel doctor").unwrap_or_else(|report| report);
         let advises = report.contains("has not joined their ring") && report.contains("Join them");
         advises.then_some(()).ok_or(report)
     });
-    wait_status(&lab, 1, "no other has joined, run `roundel doctor`");
+    // A board is probed at its second announcement, which may be a search later.
+    for (board, other) in [(0, &second), (1, &first)] {
+        let status = wait::until("the other ring is reported", TIMEOUT * 3, || {
+            let status = shell(&lab, board, "roundel status").unwrap_or_else(|status| status);
+            match status.contains("is in another ring of this name") {
+                true => Ok(status),
+                false => Err(status),
+            }
+        });
+        assert!(status.contains(&other.id[..8]), "{status}");
+        assert!(!status.contains("Plug a second board"), "{status}");
+    }
+    shell(&lab, 0, "roundel key apart").unwrap();
+    wait_status(&lab, 0, "Problems        none");
+    shell(&lab, 1, "roundel key join --yes").unwrap();
+    shell(&lab, 0, &format!("roundel key accept {}", second.id)).unwrap();
+    ring::wait_for_ring(&[first, second], TIMEOUT * 3);
+}
+
+#[test]
+fn confirmation_names_the_offline_board_which_then_waits() {
+    let lab = Lab::new(ROUNDEL, "left-out", 2);
+    let mut nodes = Vec::from([0, 1].map(|board| Node::start(&lab, board)));
+    ring::wait_for_ring(&nodes, TIMEOUT);
+    let id = nodes[1].id[..8].to_owned();
+    drop(nodes.pop());
+    let output = shell(&lab, 0, "roundel key confirm 2>&1").unwrap();
+    assert!(
+        output.contains("not confirmed") && output.contains(&id),
+        "{output}"
+    );
+    nodes.push(Node::start(&lab, 1));
+    wait_status(&lab, 0, "A board is waiting to join");
+    shell(&lab, 0, &format!("roundel key accept {id}")).unwrap();
+    ring::wait_for_ring(&nodes, TIMEOUT);
 }
 
 #[test]
@@ -155,8 +188,8 @@ fn board_with_a_blank_disk_gets_the_data_of_one_that_has_missed_a_new_key() {
     let mut nodes = ring::form(&lab, 0..2);
     store(&lab, &nodes[0], "old");
     nodes.truncate(1);
-    wait::until("the ring is confirmed", TIMEOUT, || {
-        shell(&lab, 0, "roundel key confirm")
+    wait::until("the key is replaced", TIMEOUT, || {
+        shell(&lab, 0, "roundel key rotate --now")
     });
     drop(nodes);
     shell(&lab, 0, "rm -r data1/store").unwrap();

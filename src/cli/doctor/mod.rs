@@ -177,7 +177,7 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
             true => {
                 "they may have a different cluster key: run `roundel key code` on a board of your \
                  ring, then `roundel key enter CODE` on the new board. If you have confirmed the \
-                 new board, choose Join them on its web page instead"
+                 new board, choose Join them on its web page instead, or run `roundel key join`"
             }
             false => "see the problems listed below for the cause",
         });

@@ -16,7 +16,6 @@ use roundel_node::key_import;
 use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::keyring::read_text;
 use roundel_security::key::ClusterKey;
-use roundel_service::health::TRIAL_BACKUP;
 
 /// Arguments of `roundel key new`.
 #[derive(Debug, clap::Args)]
@@ -148,10 +147,7 @@ pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
                  rotate`",
             );
         }
-        note(&format!(
-            "at its next start, this board brings its data into the ring that has this key. \
-             {TRIAL_BACKUP}"
-        ));
+        note("at its next start, this board brings its data into the ring that has this key");
     }
     report(&path, &key, args.json, out)?;
     if !args.json {

@@ -20,7 +20,6 @@ use crate::output::out::{Out, escaped, format_ms, note};
 use roundel_base::code::JoinCode;
 use roundel_base::limit;
 use roundel_base::text::counted;
-use roundel_service::health::TRIAL_BACKUP;
 
 /// Timeout for a board to report whether the code was accepted.
 const REPLY_TIMEOUT: Duration = limit::JOIN_CODE_TRIED_MAX.saturating_add(Duration::from_secs(5));
@@ -73,7 +72,6 @@ pub async fn make(args: &CodeArgs, out: &mut Out) -> Result<(), Failure> {
                 counted(issued.attempts, "attempt"),
                 escaped(&issued.code)
             ));
-            note(TRIAL_BACKUP);
         }
         _ => writeln!(out, "{}", result.get())?,
     }

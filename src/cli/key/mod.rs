@@ -10,6 +10,7 @@ pub mod file;
 mod hook;
 pub mod join_code;
 pub(crate) mod login;
+mod other_ring;
 pub mod owner_code;
 mod password;
 pub mod private;
@@ -42,12 +43,16 @@ enum Verb {
     Reset(exclusion::ResetArgs),
     /// Admit boards that do not have the cluster key.
     Accept(ring::AcceptArgs),
+    /// Make a board that is alone give up its cluster key, and ask to join another ring.
+    Join(other_ring::JoinArgs),
+    /// Stop reporting the other rings of this name on the LAN, because they are meant to be there.
+    Apart(other_ring::ApartArgs),
     /// Create a join code that admits one new board within ten minutes.
     Code(join_code::CodeArgs),
     /// Join a ring with a code from `roundel key code`.
     Enter(join_code::EnterArgs),
-    /// Finish pairing, after checking that every board shows the same fingerprint. The boards get a
-    /// new cluster key, and unauthenticated clients can then only read.
+    /// Finish pairing, after checking that every board shows the same fingerprint. The online
+    /// boards get a new cluster key, and unauthenticated clients can then only read.
     Confirm(ring::PlainArgs),
     /// Show or change whether the ring serves only authenticated clients, over TLS.
     Private(private::Args),
@@ -74,6 +79,8 @@ impl Args {
             Verb::Reset(args) => args.client.json,
             Verb::Revoke(args) => args.client.json,
             Verb::Accept(args) => args.client.json,
+            Verb::Join(args) => args.client.json,
+            Verb::Apart(args) => args.client.json,
             Verb::S3(args) => args.client.json,
             Verb::Hook(args) => args.client.json,
             Verb::Private(args) => args.client.json,
@@ -104,6 +111,8 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::Token(args) if args.is_named() => return token::run_named(args, out).await,
         Verb::Token(args) => return token::run(args, out),
         Verb::Reset(args) => return exclusion::reset(args, out).await,
+        Verb::Join(args) => return other_ring::join(args, out).await,
+        Verb::Apart(args) => return other_ring::keep_apart(args, out).await,
         Verb::Show(args) => KeyRequest::Show(args),
         Verb::Rotate(args) => KeyRequest::Rotate(args),
         Verb::Confirm(args) => KeyRequest::Confirm(args),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::exclusion;
 use crate::client::args::ClientArgs;
 use crate::client::rpc;
-use crate::client::shape::{ClusterState, is_waiting_to_join};
+use crate::client::shape::{ClusterState, is_waiting_to_join, short};
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::nodes;
@@ -152,6 +152,8 @@ impl KeyRequest<'_> {
         let mut advice = Vec::new();
         if let KeyRequest::Accept(_) = self {
             advice.push("accepted; `roundel nodes` lists a board once it has joined".into());
+        } else if let KeyRequest::Show(_) = self {
+            advice.extend(warning_of_older(board).await);
         } else if let KeyRequest::Revoke(_) = self {
             let text = "if the revoked board is still on your network, switch it off. After a \
                         theft, also replace the S3 keys and the web page's password";
@@ -183,7 +185,7 @@ impl KeyRequest<'_> {
                 format!(
                     "{} is offline. If the new board replaces it, run `roundel nodes --forget {}`",
                     escaped(&it.label()),
-                    crate::client::shape::short(&it.hash)
+                    short(&it.hash)
                 )
             }));
         }
@@ -237,9 +239,10 @@ async fn call_and_show(request: &KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     for params in &calls {
         board.call(method, params).await?;
     }
-    let mut previous_state = None;
+    let (mut previous_state, mut members) = (None, Vec::new());
     if method == CONFIRM {
         warn_if_waiting(&mut board).await?;
+        members = member_names(&mut board).await;
         let before = board.call(KEY_STATE, &json!({})).await?;
         previous_state = serde_json::from_str::<KeyState>(before.get()).ok();
         // Send the fingerprint, so that a board that joins meanwhile is not confirmed without the
@@ -252,19 +255,19 @@ async fn call_and_show(request: &KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         }
     }
     // Asked first, because a revocation replaces the key that this client may be using.
-    let advice = request.advice(&mut board).await;
+    let mut advice = request.advice(&mut board).await;
     let result = board.call(method, &params).await?;
-    if let Some(previous_state) = previous_state
-        .filter(|previous_state| previous_state.access == "provisional" && !client.json)
-    {
-        let digits = previous_state
-            .fingerprint
-            .as_deref()
-            .map_or_else(String::new, |it| format!("fingerprint {}, ", escaped(it)));
-        let boards = counted(previous_state.members, "board");
-        writeln!(out, "confirmed: {digits}{boards}")?;
+    let state = serde_json::from_str::<KeyState>(result.get());
+    if state.as_ref().is_ok_and(|it| it.members < members.len()) {
+        advice.extend(describe_left_out(&mut board, members).await);
     }
-    match serde_json::from_str::<KeyState>(result.get()) {
+    if let Some(before) = previous_state.filter(|it| it.access == "provisional" && !client.json) {
+        let digits = (before.fingerprint.as_deref())
+            .map_or_else(String::new, |it| format!("fingerprint {}, ", escaped(it)));
+        let count = state.as_ref().map_or(before.members, |it| it.members);
+        writeln!(out, "confirmed: {digits}{}", counted(count, "board"))?;
+    }
+    match state {
         Ok(mut state) if !client.json => {
             // A board goes on asking for a moment after it was accepted.
             calls.push(params);
@@ -284,6 +287,35 @@ async fn call_and_show(request: &KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         note(&advice);
     }
     Ok(())
+}
+
+/// Returns the name and the short id of each member.
+async fn member_names(board: &mut rpc::Client) -> Vec<String> {
+    let state = board.call_as("get_cluster_state", &json!({})).await;
+    let nodes = state.map_or(Vec::new(), |it: ClusterState| it.cluster.nodes);
+    let name =
+        |it: &crate::client::shape::Node| escaped(&format!("{} ({})", it.label(), short(&it.hash)));
+    nodes.iter().map(name).collect()
+}
+
+/// Names the `members` from before a confirmation that it has not covered.
+async fn describe_left_out(board: &mut rpc::Client, mut members: Vec<String>) -> Option<String> {
+    let covered = member_names(board).await;
+    members.retain(|it| !covered.contains(it));
+    (!covered.is_empty() && !members.is_empty()).then(|| {
+        format!(
+            "offline, and so not confirmed: {}. Such a board waits for `roundel key accept` when \
+             it returns, and keeps its data",
+            members.join(", ")
+        )
+    })
+}
+
+/// Returns the warning about waiting boards of an earlier release, if there are any.
+async fn warning_of_older(board: &mut rpc::Client) -> Option<String> {
+    let health: Value = board.call_as("_get_health", &json!({})).await.ok()?;
+    let mut alerts = health["alerts"].as_array()?.iter();
+    alerts.find_map(|it| it["details"]["warning"].as_str().map(escaped))
 }
 
 /// Warns before a board that waits for a ring is confirmed, and asks if there is a terminal.

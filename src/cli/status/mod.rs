@@ -63,6 +63,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     evidence.has_alerts = health["alerts"].is_array();
     evidence.alerts = Vec::deserialize(&health["alerts"]).unwrap_or_default();
     let mut alerts = health["alerts"].as_array().into_iter().flatten();
+    evidence.has_other_ring = alerts.clone().any(|alert| alert["kind"] == "other_ring");
     let waiting = alerts.find(|alert| alert["kind"] == "board_waiting");
     evidence.is_board_waiting = waiting.is_some();
     // The alert has a subject if this board waits. The node state may not say so yet.
@@ -162,6 +163,9 @@ struct Evidence {
     /// This board or another waits to be accepted.
     #[serde(skip)]
     is_board_waiting: bool,
+    /// Another ring of this name is on the LAN.
+    #[serde(skip)]
+    has_other_ring: bool,
     /// This board waits. To confirm it would make it a separate ring.
     #[serde(skip)]
     is_waiting: bool,
@@ -430,6 +434,9 @@ fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Pain
             paint.warn(&format!("offline: {}", offline.join(", ")))
         ),
         (true, false) => format!("{all}, all present; boards are joining or leaving"),
+        (true, true) if evidence.has_other_ring => {
+            format!("{all}; {}", paint.warn("another ring has the same name"))
+        }
         (true, true) if nodes.len() == 1 => {
             format!(
                 "{all}; {}",

@@ -16,6 +16,8 @@ pub enum AlertKind {
     BoardRevoked,
     /// A board waits for the owner to accept it. That may be this one.
     BoardWaiting,
+    /// Another ring of this cluster name is on the LAN.
+    OtherRing,
     /// One board of two waits for the other, or for the owner's word.
     BackupsStopped,
     /// The ring's address has changed, or cannot be used.
@@ -102,6 +104,8 @@ pub struct Alert {
     pub(crate) is_sent: bool,
     /// The board's problem that `text` describes.
     pub(super) source: Option<HealthProblem>,
+    /// What the buttons of this kind need besides the subject.
+    pub(super) details: Option<serde_json::Value>,
 }
 
 impl Alert {
@@ -117,6 +121,7 @@ impl Alert {
             cause: None,
             is_sent: true,
             source: None,
+            details: None,
         }
     }
 

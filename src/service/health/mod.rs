@@ -7,6 +7,7 @@
 //! | `text`, `data` | describe those, with their remedies |
 //! | `outage` | whether backups go on while boards are offline |
 //! | `waiting` | boards that wait to be accepted |
+//! | `other_ring` | another ring of this name on the LAN |
 //! | `exclusion` | revoked boards, and those with another cluster key |
 //! | `remark` | files that a board has kept under another name |
 //! | `summary` | the headline and the one sentence of an alert |
@@ -25,6 +26,7 @@ mod clock;
 mod data;
 mod exclusion;
 mod network;
+mod other_ring;
 mod outage;
 mod remark;
 mod report;
@@ -55,12 +57,12 @@ pub use board::unwritable_voters;
 pub(crate) use board::{OUTAGE, name_of, prefix_of, prefix_of_namesakes};
 pub(crate) use data::{describe_finding, outage_remedy, replicated};
 pub(crate) use network::NO_ROUTER_KEY;
+pub use other_ring::COST_OF_JOINING;
 pub(crate) use outage::reassurance;
 pub use report::Report;
 pub(crate) use report::{VERDICTS, problems, room_mib, verdict};
 pub use text::describe_problem;
 pub(crate) use text::{unplug_caveat, unplug_reason};
-pub use waiting::TRIAL_BACKUP;
 
 use crate::{Service, race};
 
@@ -85,6 +87,8 @@ pub(crate) struct HealthState {
     waiting: Vec<JoinRequestView>,
     /// The excluded boards that were running then.
     excluded: Vec<ExcludedBoard>,
+    /// The other rings then, and the waiting boards of earlier releases.
+    outsiders: roundel_base::outsider::Outsiders,
     /// The problems of the settings, images and updates of other boards.
     peer_texts: BTreeMap<Id, Vec<String>>,
     /// The keys of the last report's sentences, by their text.
@@ -191,7 +195,8 @@ impl<'a> Health<'a> {
         report
             .alerts
             .extend(outage::broken_repository(&report.overview));
-        waiting::add_alerts(&mut report, &self.state().waiting);
+        self.add_waiting(&mut report);
+        self.add_other_rings(&mut report);
         service.failover().add_alerts(&mut report);
         network::add_alerts(&mut report, &self.state().arrivals, service.now().time);
         report.alerts.extend(self.clock_alert());

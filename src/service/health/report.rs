@@ -25,6 +25,8 @@ pub struct Report {
     /// nothing. One that ends in `$` matches a whole key.
     pub undecided: Vec<String>,
     pub(super) room: Room,
+    /// Another ring is on the LAN, as the owner means it to be.
+    pub(super) is_kept_apart: bool,
 }
 
 impl Report {
@@ -35,6 +37,7 @@ impl Report {
             undecided: Vec::new(),
             overview,
             room,
+            is_kept_apart: false,
         }
     }
 
@@ -115,6 +118,9 @@ impl Report {
             if let Some(index) = cause {
                 row["cause"] = index.into();
             }
+            if let Some(details) = &it.details {
+                row["details"] = details.clone();
+            }
             match &it.subject {
                 Subject::Hidden => row["hidden"] = true.into(),
                 Subject::Board(name) => {
@@ -124,9 +130,13 @@ impl Report {
             }
             row
         });
-        json!({"verdict": VERDICTS[self.verdict()], "problems": problems(&self.overview),
-            "alerts": Value::from_iter(rows), "note": self.note(),
-            "room_mib": mib_or_free(self.room.bytes(), &self.overview)})
+        let mut result = json!({"verdict": VERDICTS[self.verdict()],
+            "problems": problems(&self.overview), "alerts": Value::from_iter(rows),
+            "note": self.note(), "room_mib": mib_or_free(self.room.bytes(), &self.overview)});
+        if self.is_kept_apart {
+            result["kept_apart"] = true.into();
+        }
+        result
     }
 
     /// Returns the overview from which [`verdict`] and [`room_mib`] read this report.

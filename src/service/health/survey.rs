@@ -96,6 +96,7 @@ impl Health<'_> {
             boards,
             histories.refresh(),
             self.list_waiting(overview),
+            self.list_outsiders(overview),
             self.list_excluded(overview)
         );
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use roundel_base::call::{Call, HealthProblem, Overview, Reply};
+use roundel_base::id::Id;
 use roundel_base::keys::{
     COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND, JoinRequestView,
 };
@@ -14,13 +15,13 @@ use super::report::{Report, counter};
 
 /// The number of boards that the alert lists; the rest are only counted.
 const NAMED_MAX: usize = 4;
-/// The warning of every step that admits a board. A board brings its files and its removals along,
-/// and of two with one name the later wins. It may have to discard its S3 keys.
-pub const TRIAL_BACKUP: &str = "If you have tried a backup on a new board under the exact name of \
-    a real one, erase that board first: copy any other files and keys that you need to your \
-    computer, then flash its SD card again, or stop it and empty its data directory. The trial \
-    could spoil the real backup, even if you delete it. Backups with other names are kept: set \
-    them up again once the board has joined.";
+/// The warning about a board of an earlier release that has data. It brings its files and its
+/// removals along, and of two with one name the later wins. It may have to discard its S3 keys.
+const TRIAL_BACKUP: &str = "Update it first if you can. If you have tried a backup on it under the \
+    exact name of a real one, erase that board first: copy any other files and keys that you need \
+    to your computer, then flash its SD card again, or stop it and empty its data directory. The \
+    trial could spoil the real backup, even if you delete it. Backups with other names are kept: \
+    set them up again once the board has joined.";
 /// The alerts that follow from a member that seems offline, because another ring has accepted it.
 const OUTAGE_KINDS: [AlertKind; 6] = [
     AlertKind::BackupsStopped,
@@ -42,11 +43,17 @@ impl Health<'_> {
         }
         self.state().waiting = boards;
     }
+
+    pub(super) fn add_waiting(&self, report: &mut Report) {
+        let state = self.state();
+        add_alerts(report, &state.waiting, &state.outsiders.older);
+    }
 }
 
-/// Adds the alerts of both sides. `boards` wait for this ring. A board that is waiting itself
-/// does not advise accepting them, because they would form a second ring with it.
-pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
+/// Adds the alerts of both sides. `boards` wait for this ring, and the `older` ones need a warning.
+/// A board that is waiting itself does not advise accepting them, because they would form a second
+/// ring with it.
+fn add_alerts(report: &mut Report, boards: &[JoinRequestView], older: &[Id]) {
     let has = |name| counter(&report.overview, name).is_some();
     if has(COUNTER_AWAITS_ADMISSION) {
         if has(COUNTER_LEFT_BEHIND) {
@@ -65,9 +72,26 @@ pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
             |it| matches!(it, HealthProblem::AwaitsRing { wait, .. } if *wait == Duration::MAX),
         );
         let (key, text) = ("waiting".to_owned(), describe(boards, has_new_disk));
-        let alert = Alert::new(AlertKind::BoardWaiting, Subject::Ring, key, text);
+        let mut alert = Alert::new(AlertKind::BoardWaiting, Subject::Ring, key, text);
+        if let Some(warning) = warn_of_older(boards, older) {
+            alert.text = format!("{} {warning}", alert.text);
+            alert.details = Some(serde_json::json!({"older": older, "warning": warning}));
+        }
         report.alerts.push(alert);
     }
+}
+
+fn warn_of_older(boards: &[JoinRequestView], older: &[Id]) -> Option<String> {
+    let older = boards.iter().filter(|it| older.contains(&it.id));
+    let names = Vec::from_iter(older.map(|it| format!("{} ({})", it.name, it.id.short())));
+    let subject = match &names[..] {
+        [] => return None,
+        [name] => name.clone(),
+        _ => format!("Each of {}", names.join(", ")),
+    };
+    Some(format!(
+        "{subject} runs an earlier release, and brings data. {TRIAL_BACKUP}"
+    ))
 }
 
 /// Describes this board and those that it has paired with, which the owner should accept together.
@@ -82,8 +106,7 @@ fn describe_own(overview: &Overview) -> String {
     let ids = Vec::from_iter(ids.iter().map(|id| id.short())).join(" ");
     format!(
         "A board is waiting: this one, {}, has found a ring on this network. To add {what} on the \
-         web page of that ring, or run `roundel key accept {ids}` on one of its boards. \
-         {TRIAL_BACKUP}",
+         web page of that ring, or run `roundel key accept {ids}` on one of its boards.",
         own_name(overview)
     )
 }
@@ -109,7 +132,7 @@ fn describe(boards: &[JoinRequestView], has_new_disk: bool) -> String {
             .to_owned(),
         false => format!(
             "If {they_are} yours, choose Accept on the web page, or run `roundel key accept \
-             {ids}`. Otherwise choose Refuse. {TRIAL_BACKUP}"
+             {ids}`. Otherwise choose Refuse."
         ),
     };
     format!("{headline} waiting to join this ring: {names}. {advice}")

@@ -93,6 +93,19 @@ pub(super) const METHODS: &[Method] = &[
         },
     },
     Method {
+        name: "keep_apart",
+        aliases: &[],
+        reads: false,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[Param::optional(
+            "undo",
+            "true reports all other rings again",
+        )]),
+        result: "{names: […]}",
+        doc: "Stops reporting the other rings of this name that are on the LAN now.",
+        run: Run::BY_NAME,
+    },
+    Method {
         name: "make_join_code",
         aliases: &["make-join-code"],
         reads: false,
@@ -135,8 +148,8 @@ pub(super) const METHODS: &[Method] = &[
             "the six digits that you compared; the call fails if they have changed",
         )]),
         result: RESULT,
-        doc: "Ends pairing and gives the current members a new cluster key. From then on, \
-             unauthenticated clients can only read, and new boards need approval.",
+        doc: "Ends pairing and gives the online members a new cluster key. From then on, \
+             unauthenticated clients can only read, and all other boards need approval.",
         run: Run::Board {
             call: |args| {
                 let seen = args.text_of("fingerprint")?;

@@ -51,7 +51,7 @@ pub use notify::NotifyMethod;
 pub use program::ProgramMethod;
 pub use roundel_base::access::Scope;
 pub use shape::unexpected_reply;
-pub(crate) use shape::{standing, type_name};
+pub(crate) use shape::{json as encode_result, standing, type_name};
 pub use site::SiteMethod;
 #[doc(hidden)]
 pub use state::awaits_admission;

@@ -49,8 +49,8 @@ pub(super) const METHODS: &[Method] = &[
         "get_health",
         NotifyMethod::Health,
         &[],
-        "{verdict, problems, alerts: [{kind, subject, severity, headline, advice, text}], note, \
-         room_mib}",
+        "{verdict, problems, alerts: [{kind, subject, severity, headline, advice, text, \
+         details?}], note, room_mib, kept_apart?}",
         "Gives the verdict (healthy, degraded or needs_you), the problems and the room for files.",
     ),
     method(

@@ -19,6 +19,9 @@ pub(super) fn start<'a>(
         "set_failover" => Some(Box::pin(async { service.failover().change(args).await })),
         "get_erasure" => Some(Box::pin(Erasure::new(service).describe())),
         "erase_board" => Some(Box::pin(Erasure::new(service).request(args))),
+        "keep_apart" => Some(Box::pin(async {
+            service.settings().keep_apart(args).await
+        })),
         "set_proxy_trust" => Some(Box::pin(service.set_proxy_trust(args))),
         _ => service
             .front_ends()

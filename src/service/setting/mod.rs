@@ -3,6 +3,8 @@
 //! Released boards know a fixed list of kinds, so newer settings are stored as tokens or webhooks,
 //! which those boards keep secret and replicate. No name reaches the slot of another type.
 
+mod separate;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -28,6 +30,7 @@ impl Table {
     pub(crate) const RING_CERTIFICATE: Table = Table(Kind::Token, "token//ring-certificate");
     pub(crate) const LOCAL_CERTIFICATE: Table = Table(Kind::Token, "token//local-certificate");
     const PROXY_TRUST: Table = Table(Kind::Token, "token//proxy-trust");
+    const SEPARATE_RINGS: Table = Table(Kind::Token, "token//separate-rings");
     pub(crate) const HOOKS: Table = Table(Kind::Hook, "hook/");
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");

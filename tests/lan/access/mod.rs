@@ -86,7 +86,7 @@ const NEEDS: [(Scope, &str); 3] = [
     (
         Scope::Admin,
         "accept_node refuse_node ask_to_join make_join_code enter_join_code confirm_cluster \
-         rotate_key revoke_node start_new_ring set_private \
+         rotate_key revoke_node start_new_ring keep_apart set_private \
          join_ring leave_ring stabilize_ring init_ring_fingers fix_ring_fingers ring_notify \
          remove_node begin_update write_update finish_update pass_message \
          set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \

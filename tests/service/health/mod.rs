@@ -1,5 +1,6 @@
 //! Every kind of problem reaches every reader alike, with one alarm and one all-clear.
 
+mod outsider;
 mod table;
 
 use std::cell::RefCell;
@@ -9,7 +10,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use roundel_base::call::{HealthProblem, Reply};
+use roundel_base::internal::InternalReply;
 use roundel_base::keys::{COUNTER_BOARDS_WAITING, JoinRequestView};
+use roundel_base::outsider::{COUNTER_OTHER_RINGS, MergeStep, OtherRing};
 use roundel_base::owner::Credential;
 use roundel_base::problem::Problem;
 use roundel_proto::ssdp::link::Prefix;
@@ -47,6 +50,9 @@ struct Faults {
     update: &'static str,
     injected: Option<HealthProblem>,
     is_board_waiting: bool,
+    /// The waiting board runs an earlier release, and brings data.
+    is_board_older: bool,
+    other_ring: Option<(u8, MergeStep)>,
     is_out: bool,
     has_blank_disk: bool,
 }
@@ -58,6 +64,7 @@ impl Faults {
                 it.health.troubles.extend(self.injected.clone());
                 let waiting = self.is_board_waiting.then_some((COUNTER_BOARDS_WAITING, 1));
                 it.counters.extend(waiting);
+                (it.counters).extend(self.other_ring.map(|_| (COUNTER_OTHER_RINGS, 1)));
                 it.counters.extend(
                     roundel_base::activity::Activity::Out
                         .counter()
@@ -70,6 +77,18 @@ impl Faults {
                 endpoint: "10.0.0.9:38400".parse().unwrap(),
                 ago: SECOND,
             }),
+            Reply::Check(InternalReply::Outsiders(it)) => {
+                let board = roundel_base::id::Id::of(b"attic");
+                it.older.extend(self.is_board_older.then_some(board));
+                it.rings
+                    .extend(self.other_ring.map(|(ring, step)| OtherRing {
+                        ring: roundel_base::member::ClusterId([ring; 16]),
+                        board,
+                        name: "attic".parse().unwrap(),
+                        endpoint: "10.0.0.9:38400".parse().unwrap(),
+                        step,
+                    }));
+            }
             _ => {}
         }
     }

@@ -115,6 +115,9 @@ pub(super) const ROWS: &[Row] = &[
     own(row!(board_waiting, needs_you, ["A board is waiting to join this ring: attic", "Resolved"],
         FAULTS.with_borrow_mut(|it| it.is_board_waiting = true),
         FAULTS.with_borrow_mut(|it| it.is_board_waiting = false))),
+    own(row!(other_ring, needs_you, ["is in another ring of this name", "Resolved"],
+        FAULTS.with_borrow_mut(|it| it.other_ring = Some((1, super::MergeStep::JoinThere))),
+        call_first("keep_apart", json!({}), None).await)),
     own(row!(board_revoked, needs_you, ["This board was revoked", "Resolved"],
         FAULTS.with_borrow_mut(|it| it.is_out = true),
         FAULTS.with_borrow_mut(|it| it.is_out = false))),
@@ -159,7 +162,7 @@ async fn call(method: &str, params: Value) -> Value {
 }
 
 /// Returns the HTTP status of a call at the first board.
-async fn call_first(method: &str, params: Value, token: Option<&str>) -> u16 {
+pub(super) async fn call_first(method: &str, params: Value, token: Option<&str>) -> u16 {
     let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
     let mut request = client::request("POST /rpc", body.to_string().into());
     request.fields.as_mut().unwrap().authorization = token.map(|it| format!("Bearer {it}"));

@@ -3,6 +3,7 @@
 
 import { call, poll } from './wire.js';
 import { called, many } from './word.js';
+import { byId } from './dom.js';
 import { ask, choose } from './dialog.js';
 import * as owner from './owner.js';
 import * as revocation from './revocation.js';
@@ -12,10 +13,10 @@ import * as ring from './ring.js';
 const ASK_MS = 4000;
 let state = null;
 let code = null;
-/** Boards of the same cluster in other rings, while this board is alone. */
+/** Boards of the same cluster in other rings, while this board waits for one. */
 let near = [];
-/** Discovery remembers a removed board for a while, but it is no ring to join. */
-const removed = new Set();
+/** @type {{older?: string[], warning?: string}} The waiting boards of an earlier release that bring data. */
+let risk = {};
 let waiting = false;
 let isAsked = false;
 let changed = () => {};
@@ -27,24 +28,18 @@ export function start(onChange) {
 
 /** Whoever may only read is told nothing but whom the ring trusts. */
 export async function look() {
-  const isAlone = waiting || (owner.rules() && ring.present().length === 0);
   const [next, network] = await Promise.all([
-    (owner.rules() || owner.current().access === 'provisional') && poll('get_key_state'), isAlone && poll('get_network_state')]);
+    (owner.rules() || owner.current().access === 'provisional') && poll('get_key_state'), waiting && poll('get_network_state')]);
   state = next === null ? state : next || null;
   near = network ? others(network.clusters).filter((board) => !state?.revoked.includes(board.hash)) : [];
   changed();
-}
-
-export function note(events) {
-  for (const it of events) if (it.event === 'node_removed') removed.add(it.node);
 }
 
 /** The other boards of this cluster that are heard on the LAN. */
 function others(clusters) {
   // This board's cluster comes first. Its members have a state; boards that are only heard have none.
   const [own] = clusters;
-  const members = (own?.nodes ?? []).filter((board) => board.state !== 'unknown');
-  return members.length > 1 && !waiting ? [] : (own?.nodes ?? []).filter((board) => !members.includes(board));
+  return (own?.nodes ?? []).filter((board) => board.state === 'unknown');
 }
 
 /** The key's name in groups, to be compared by eye. */
@@ -71,7 +66,7 @@ export const showsWaiting = () => waiting || isAsked;
 export function findings(node, alerts) {
   const rows = [];
   const session = owner.current();
-  near = near.filter((board) => waiting || !removed.has(board.hash));
+  risk = alerts.find((alert) => alert.kind === 'board_waiting')?.details ?? {};
   // A board that waits for a ring would form a second one with the boards that it accepts.
   const awaitsRing = alerts.some((alert) => alert.kind === 'board_waiting' && alert.subject);
   const asking = owner.rules() && !awaitsRing ? (state?.asking ?? []).filter((board) => !ring.nodeOf(board.id)) : [];
@@ -90,10 +85,6 @@ export function findings(node, alerts) {
     // A process on the board needs no password. Everyone else is guided by the set-up.
     rows.push(['warn', 'This ring trusts everyone on this network until you confirm it.',
       ...(owner.rules() && !session.claimed && state ? [['Confirm this ring', confirm]] : [])]);
-  }
-  if (session.access === 'keyed' && near.length && node.activity !== 'out' && asking.length === 0) {
-    rows.push(['warn', 'This board is alone and has its own cluster key. Boards of another ring on this LAN: '
-      + `${near.slice(0, 3).map(called).join(', ')}.`, ['Join them', join]]);
   }
   for (const board of asking) {
     const who = { name: board.name, hash: board.id };
@@ -121,22 +112,20 @@ export function confirm() {
     (fingerprint ? `Its fingerprint is ${fingerprint} and it has ${boards}. Each of your boards `
       + 'should show the same' : `It has ${boards} and no fingerprint yet`)
       + '; if you do not know one of the boards, revoke it first (roundel key revoke).',
+    ...ring.leftOut(),
     'The boards get a new cluster key. Clients without credentials can then only read, and new '
       + 'boards need your approval.',
   ], 'Confirm', () => call('confirm_cluster', fingerprint ? { fingerprint } : {}));
 }
 
-/** A board brings its files and its removals along, and of two with one name the later wins. */
-const TRIAL_BACKUP = 'If you have tried a backup on a new board under the exact name of a real one, erase that board first: '
-  + 'copy any other files and keys that you need to your computer, then flash its SD card again, or stop it and empty its '
-  + 'data directory. The trial could spoil the real backup, even if you delete it. Backups with other names are kept: '
-  + 'set them up again once the board has joined.';
+/** @type {(boards: {id: string}[]) => string[]} */
+const warningsOf = (boards) => (risk.warning && boards.some((it) => risk.older?.includes(it.id)) ? [risk.warning] : []);
 
 function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
     `Its id is ${grouped(board.id)}; its own page shows the same. It gets `
       + 'the same rights as the other boards.',
-    TRIAL_BACKUP,
+    ...warningsOf([board]),
   ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }),
   owner.current().private && ['Make a join code', makeCode]);
 }
@@ -146,7 +135,7 @@ async function offerRemoval() {
   const [dead, other] = ((await poll('get_cluster_state'))?.cluster.nodes ?? []).filter((it) => !it.alive && it.standing === 'member');
   if (dead && !other && await choose(`Does the new board replace ${called(dead)}?`, [
     'That board is offline. If it has died and is unplugged, remove it now. Backups go on meanwhile.'], 'Remove')) {
-    await call('remove_node', { node: dead.hash }).then(() => removed.add(dead.hash), () => forget(dead));
+    await call('remove_node', { node: dead.hash }).catch(() => forget(dead));
   }
 }
 
@@ -155,18 +144,26 @@ function acceptAll(boards) {
   decide(`Let ${many(boards.length, 'board')} in?`, [
     ...boards.map((board) => `${called({ name: board.name, hash: board.id })}, whose id starts with ${grouped(board.id.slice(0, 8))}`),
     'Each gets the same rights as the other boards.',
-    TRIAL_BACKUP,
+    ...warningsOf(boards),
   ], 'Accept', () => Promise.all(boards.map((board) => call('accept_node', { node: board.id }))));
 }
 
-function join() {
+/** @param {string} cost What this board gives up. */
+export function join(cost) {
   decide('Join the other ring?', [
-    'Do this only on the board that you are adding.',
-    'This board drops its cluster key and asks to join. Accept it on the page of the other ring, which '
-      + 'keeps its password and its cluster key.',
-    'Data stored here is kept. Until the board is accepted, anyone on this LAN can read, change and delete all its keys and files.',
-    'Backups to this board stop, because it drops its S3 keys and notifications. Once it has joined, set them up again under Backups.',
+    'Do this only on the board that you are adding. Then accept it on the page of the other ring.',
+    cost,
+    'Until the board is accepted, anyone on this LAN can read, change and delete all its keys and files.',
+    'Backups to this board stop, and no notification says so. Once it has joined, set them up again under Backups.',
   ], 'Ask', () => call('ask_to_join', {}));
+}
+
+/** @param {{kept_apart?: boolean}} health */
+export function showApart(health) {
+  const button = byId('key-apart');
+  button.hidden = !health.kept_apart;
+  button.onclick = () => ask('Report other rings again?', ['The Overview then shows how to join them.'],
+    'Report', () => call('_keep_apart', { undo: true }));
 }
 
 function refuse(board) {
@@ -188,10 +185,7 @@ export function forget(board) {
     'Was it lost or stolen? Then say so below, so that it cannot join again.',
     'Keep its disk until this page shows no problems and you have checked your newest files. What it stored alone is '
       + 'only there, and for a while in an off-site copy or its old files.',
-  ], 'Remove', async () => {
-    await call('remove_node', { node: board.hash });
-    removed.add(board.hash);
-  }, ['It was lost or stolen…', () => revocation.revoke(board)]);
+  ], 'Remove', () => call('remove_node', { node: board.hash }), ['It was lost or stolen…', () => revocation.revoke(board)]);
 }
 
 function makeCode() {

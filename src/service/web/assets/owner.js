@@ -5,6 +5,7 @@ import { Failure, ask, call } from './wire.js';
 import { find, say } from './word.js';
 import { quoted } from './dom.js';
 import * as dialog from './dialog.js';
+import * as ring from './ring.js';
 
 const door = find('door');
 const fault = find('door-fault');
@@ -135,7 +136,7 @@ function open(to) {
   say(find('door-title'), WAYS[way].path === 'claim' && session.claimed ? 'Set a new password' : it.title);
   say(find('door-go'), it.go);
   say(find('door-password-label'), way === 'password' ? 'Current password' : 'Password');
-  find('door-note').replaceChildren(...quoted(it.note));
+  find('door-note').replaceChildren(...quoted([it.note, ...way === 'first' && session.access === 'provisional' ? ring.leftOut() : []].join(' ')));
   for (const name of FIELDS) {
     find(`door-${name}-field`).hidden = !it.fields.includes(name);
     find(`door-${name}`).value = '';

@@ -131,7 +131,6 @@ if (!owner.isLocked) {
       showAll();
     },
     events(answer) {
-      key.note(answer.events);
       health.note(answer.events, state.stats?.uptime_ms ?? 0);
       showAll();
     },

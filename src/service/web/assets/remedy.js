@@ -25,6 +25,7 @@ import * as space from './space.js';
  * @property {string} [advice] One sentence.
  * @property {?string} [node] The id of the subject, if it is a member or is awaited.
  * @property {number} [cause] The index of the alert whose remedy comes first.
+ * @property {{address?: string, join?: ?string, older?: string[], warning?: string}} [details] What the buttons of its kind need.
  * @property {boolean} [hidden] The reader may not know the subject.
  */
 
@@ -63,8 +64,8 @@ async function chooseTrash() {
 }
 
 const NEW_BOARD = 'Write the roundel image to an SD card, put it into a Raspberry Pi with a disk, and connect that to your router. When it appears on this page, choose Accept.';
-/** @type {Action} */
-const ADD_BOARD = ['Add a board', () => reveal('Add a board', ['If the old board still works, plug it in again.', NEW_BOARD])];
+/** @type {(alert: Alert) => Action} Only a board that the ring awaits has an id. A revoked one cannot return. */
+const addBoard = ({ node }) => ['Add a board', () => reveal('Add a board', [...node ? ['If the old board still works, plug it in again.'] : [], NEW_BOARD])];
 /** @type {Action} */
 const LARGER_DISK = ['Use a larger disk', () => ask('Use a larger disk', ['With up to three boards, each holds all your files, so each needs the room. Begin with the board that has the least free.',
   'Plug the new disk in beside the old one. Then choose Erase and use for the new disk, and the files move to it.'],
@@ -78,19 +79,26 @@ const bringBack = ({ subject }) => ['Get it running', () => reveal(`Get ${named(
 const repairBackup = ({ subject: bucket }) => [['Repair…', () => computers.repair(bucket)], show('backups'),
   confirmed('Stop watching', `Nobody is told when backups to ${bucket} stop.`, () => call('_expect_writes', { bucket, every_s: 0 }))];
 
+/** @type {(alert: Alert) => Action[]} */
+const meetRing = ({ subject, details: { address, join } = {} }) => [
+  ...join ? [/** @type {Action} */ (['Join them…', () => key.join(join)])] : [],
+  [`Open ${named(subject)}`, () => location.assign(`http://${address}/presentation`)],
+  confirmed('Keep them apart', 'This ring no longer reports the other rings that it sees now. They share no data.', () => call('_keep_apart', {}))];
+
 /** @returns {Action[]} */
 const makeRoom = () => [LARGER_DISK, show('files'), ['Empty a history…', chooseTrash], ...space.remedies()];
 
 /** @type {Record<string, (alert: Alert) => Action[]>} */
 const REMEDIES = {
   board_offline: (it) => [bringBack(it), ...remove(it)],
-  board_removed: (it) => [ADD_BOARD, ...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
+  board_removed: (it) => [addBoard(it), ...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
   backups_stopped: () => [['Continue with this board…', failover.carryOn]],
   ring_address: () => [['Confirm or change the address…', failover.change]],
   network: () => [],
   board_replaced: remove,
   board_revoked: () => revocation.RESETS,
   board_waiting: () => [],
+  other_ring: meetRing,
   board_awaited: remove,
   ring_awaited: () => [confirmed('Continue without the ring', 'This board serves only its own data, which may be out of date. With a new disk, it starts empty.', () => call('_check_data', { action: 'resume' }))],
   update_failed: () => [show('boards'), dismiss('update')],

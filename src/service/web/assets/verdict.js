@@ -10,7 +10,7 @@ import * as router from './router.js';
 import * as space from './space.js';
 
 /**
- * @typedef {{verdict: string, alerts: import('./remedy.js').Alert[], note: ?string}} Health
+ * @typedef {{verdict: string, alerts: import('./remedy.js').Alert[], note: ?string, kept_apart?: boolean}} Health
  * @typedef {{node: any, cluster: any, stats: any, health: Health}} State The latest messages of the feed.
  * @typedef {object} Finding
  * @property {string} tone `warn` or `bad`.
@@ -57,6 +57,7 @@ export function show(state, isConnected) {
   if (all.length === 0 && state.health.note) all.push({ tone: 'warn', text: state.health.note });
   const tone = all.some((it) => it.tone === 'bad') ? 'bad' : all.length ? 'warn' : 'good';
   const word = WORDS[own.length ? 'needs_you' : state.health.verdict];
+  key.showApart(state.health);
   const boards = state.cluster?.nodes.length;
   byId('verdict').dataset.tone = tone;
   byId('strip').dataset.tone = tone;
