@@ -151,20 +151,26 @@ fn strong_keys_return_with_the_absent_board_or_once_the_owner_removes_it() {
 
 #[test]
 fn keys_whose_replicas_were_all_absent_return_with_them() {
-    let mut world = paired(5);
-    world.fill(0, "key", 40);
-    world.run_for(SECOND * 30);
-    world.partition(&[&[0], &[1, 2, 3, 4]]);
-    world.run_for(SECOND * 20);
-    confirm(&mut world, 0);
-    world.heal();
-    run_searches(&mut world, 1);
-    for id in waiting(&mut world, 0) {
-        world.request(0, Call::Accept { id }).unwrap();
+    for (count, absence) in [(4, 0), (4, 20), (5, 0), (5, 20)] {
+        let mut world = paired(count);
+        world.fill(0, "key", 40);
+        world.run_for(SECOND * 30);
+        drop(world.put(0, "last", "1").unwrap());
+        world.partition(&[&[0], &all(count)[1..]]);
+        world.run_for(SECOND * absence);
+        world.kill(0);
+        world.start(0);
+        confirm(&mut world, 0);
+        world.heal();
+        run_searches(&mut world, 1);
+        for id in waiting(&mut world, 0) {
+            world.request(0, Call::Accept { id }).unwrap();
+        }
+        run_searches(&mut world, 3);
+        assert!(world.is_converged(&all(count)));
+        assert_eq!(world.scan_keys(0).len(), 41, "{count} {absence}");
+        assert_eq!(crate::problems(&mut world, 0), []);
     }
-    run_searches(&mut world, 3);
-    assert!(world.is_converged(&all(5)));
-    assert_eq!(world.scan_keys(0).len(), 40);
 }
 
 #[test]
