@@ -54,6 +54,7 @@ impl MemoryStore {
             } => {
                 let items = self
                     .matching(after, &prefix, &filter)
+                    .inspect(|it| assert!(!is_block(it.0), "a real store has no page of blocks"))
                     .map(|(key, record)| Item {
                         key: key.clone(),
                         record: record.clone(),

@@ -5,15 +5,19 @@ use std::time::Duration;
 
 use roundel_base::call::{MemberView, NodeState};
 use roundel_base::id::Id;
-use roundel_base::item::Key;
+use roundel_base::integrity::META_INTEGRITY;
+use roundel_base::item::{Key, Record};
 use roundel_base::limit;
 use roundel_base::member::Standing;
 use roundel_base::store::META_ROSTER;
 use roundel_base::version::Version;
+use roundel_proto::board::has_all_records;
 use roundel_proto::placement::View;
 use roundel_proto::roster::Roster;
 
-use crate::model::Model;
+use crate::file::records_aside;
+use crate::model::{Expectation, Model};
+use crate::node::Node;
 use crate::rng::mix_bytes;
 use crate::thief;
 use crate::world::World;
@@ -47,13 +51,25 @@ fn check_durability(world: &World) -> Result<(), String> {
         }
         let key = Model::key(index);
         let mut own = world.nodes.iter().filter(|node| !node.thief);
-        if !own.any(|node| node.satisfies(&key, &expected)) {
+        if !own.any(|node| node.satisfies(&key, &expected) || is_importing(node, &key, &expected)) {
             return Err(format!(
                 "key{index} has no holder; acknowledged was {expected:?}"
             ));
         }
     }
     Ok(())
+}
+
+/// Whether a board has set the value aside for a merge, and has yet to add it to the ring.
+fn is_importing(node: &Node, key: &Key, expected: &Expectation) -> bool {
+    let ledger = node
+        .store
+        .as_ref()
+        .ok()
+        .and_then(|it| it.meta(META_INTEGRITY));
+    let is_met = |it: &Record| expected.is_met_by(it.version, it.value.as_ref());
+    ledger.is_some_and(|it| !has_all_records(it))
+        && (records_aside(node).iter()).any(|(aside, record)| aside == key && is_met(record))
 }
 
 /// Cache of `check_placement`: the placements by roster digest, and the rosters already checked.

@@ -35,7 +35,7 @@ const RINGS_MAX: usize = 4;
 
 /// The evidence for keeping a ring as it is. The greater one stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Weight {
+struct RingSize {
     has_several_boards: bool,
     has_data: bool,
 }
@@ -47,7 +47,7 @@ struct Sighting {
     board: Id,
     name: Name,
     endpoint: SocketAddr,
-    weight: Weight,
+    size: RingSize,
     at: Time,
 }
 
@@ -116,7 +116,7 @@ impl Board {
                     board,
                     name: hello.contact.name.clone(),
                     endpoint,
-                    weight: Weight {
+                    size: RingSize {
                         // See `Board::identity_rank`.
                         has_several_boards: hello.established_ms & 1 == 1,
                         has_data: shows_data(hello),
@@ -168,7 +168,7 @@ impl Board {
             board: it.board,
             name: it.name.clone(),
             endpoint: it.endpoint,
-            step: self.merge_step(it.weight),
+            step: self.merge_step(it.size),
         };
         let waiting = self.waiting_boards().map(|it| *it.0);
         Outsiders {
@@ -177,8 +177,8 @@ impl Board {
         }
     }
 
-    fn merge_step(&self, theirs: Weight) -> MergeStep {
-        let mine = Weight {
+    fn merge_step(&self, theirs: RingSize) -> MergeStep {
+        let mine = RingSize {
             has_several_boards: !self.cx.is_alone(),
             has_data: self.has_data(),
         };

@@ -12,14 +12,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::context::{LoadPurpose, Notice, Phase};
+use super::context::{LoadPurpose, Notice, Phase, RecordWalk};
 use super::{Board, LinkId};
 use roundel_base::id::Id;
-use roundel_base::item::{Item, Key};
+use roundel_base::item::Item;
 use roundel_base::limit;
 use roundel_base::member::{ClusterId, Standing};
 use roundel_base::object::{Object, Stored, key};
-use roundel_base::store::{ItemFilter, Load, Loaded, StoreError};
+use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_security::key::Kid;
 use roundel_wire::peer::Message;
@@ -36,7 +36,7 @@ const ADOPTION_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct Weights {
     /// The bytes and pages so far, while the store is being added up.
-    walk: Option<(u64, u32)>,
+    walk: Option<(u64, u32, RecordWalk)>,
     /// The bytes of the store, and when the walk ended.
     sum: Option<(u64, Time)>,
     /// The weight that came with the current key. The board defends that key with it.
@@ -86,8 +86,9 @@ impl Board {
             Some((bytes, _)) => bytes,
             None => {
                 if self.weights.walk.is_none() {
-                    self.weights.walk = Some((0, 0));
-                    self.load_weight_page(None);
+                    let walk = RecordWalk::default();
+                    self.cx.load(walk.load(), LoadPurpose::Weight);
+                    self.weights.walk = Some((0, 0, walk));
                 }
                 return None;
             }
@@ -98,31 +99,21 @@ impl Board {
         Some(ring + replicated as u64)
     }
 
-    fn load_weight_page(&mut self, after: Option<Key>) {
-        let load = Load::Page {
-            after,
-            prefix: String::new(),
-            which: ItemFilter::All,
-            items_max: limit::PAGE_ITEMS_MAX,
-            bytes_max: limit::PAGE_BYTES_MAX,
-        };
-        self.cx.load(load, LoadPurpose::Weight);
-    }
-
     pub(super) fn on_weight_loaded(&mut self, result: Result<Loaded, StoreError>) {
-        let Some((mut bytes, pages)) = self.weights.walk.take() else {
+        let Some((mut bytes, pages, mut walk)) = self.weights.walk.take() else {
             return;
         };
         match result {
             Ok(Loaded::Page { items, next }) => {
                 bytes = items.iter().map(weight_of).fold(bytes, u64::saturating_add);
-                // No later key counts.
-                if let Some(after) = next.filter(|it| *it < key::before(key::PARTS)) {
-                    self.weights.walk = Some((bytes, pages + 1));
-                    return match pages < PAGES_MAX {
-                        true => self.load_weight_page(Some(after)),
-                        false => self.cx.load(Load::Usage, LoadPurpose::Weight),
+                let pages = pages + u32::from(next.is_some());
+                if walk.advance(&self.cx, next) {
+                    let load = match pages < PAGES_MAX {
+                        true => walk.load(),
+                        false => Load::Usage,
                     };
+                    self.weights.walk = Some((bytes, pages, walk));
+                    return self.cx.load(load, LoadPurpose::Weight);
                 }
             }
             Ok(Loaded::Usage(usage)) => bytes = bytes.saturating_add(usage.bytes),

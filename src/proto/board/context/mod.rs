@@ -13,6 +13,7 @@ mod notice;
 pub(in crate::board) mod pace;
 mod pair;
 mod pending;
+mod record_walk;
 pub(in crate::board) mod rule;
 mod sync_state;
 
@@ -20,6 +21,7 @@ pub(in crate::board) use counter::Counters;
 pub(in crate::board) use data::{AsideReason, DataEvent, DataLoad, DataStore, FormerStore};
 pub(in crate::board) use notice::{JoinRequest, Notice, StrongPage};
 pub(in crate::board) use pair::{ALONE_TIME, Lone, lone_digest};
+pub(in crate::board) use record_walk::RecordWalk;
 pub(in crate::board) use rule::Rule;
 pub(in crate::board) use sync_state::{Leaving, PartitionRecord};
 

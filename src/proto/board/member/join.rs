@@ -229,12 +229,7 @@ impl Member {
             return;
         }
         self.raise_boot_above(cx, admitted.contact(&cx.me));
-        let has_yielded = self.end_yielding(cx);
-        let is_other = |roster: &Roster| roster.cluster().id != cluster;
-        if cx.imports_data() && (has_yielded || cx.roster.as_ref().is_some_and(is_other)) {
-            cx.notify(Notice::RingChanged);
-        }
-        let was_in_ring = has_yielded || cx.phase == Phase::Joined;
+        let was_in_ring = self.end_yielding(cx, cluster) || cx.phase == Phase::Joined;
         let former = cx.roster.take().filter(|_| was_in_ring);
         let ended = former
             .as_ref()

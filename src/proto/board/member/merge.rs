@@ -143,11 +143,14 @@ impl Member {
         !brings_records(cx, ring)
     }
 
-    /// Ends the time between the rings. Returns whether the board was there.
-    pub(super) fn end_yielding(&mut self, cx: &mut Context) -> bool {
+    /// Prepares to enter a ring. Returns whether the board was between two.
+    pub(super) fn end_yielding(&mut self, cx: &mut Context, ring: ClusterId) -> bool {
         let was_active = std::mem::take(&mut self.membership.yielding).is_active();
         // In mode `partial` the values have stayed.
         cx.data.has_records |= was_active;
+        if cx.imports_data() && (was_active || cx.roster.is_some() && !is_stored_ring(cx, ring)) {
+            cx.notify(Notice::RingChanged);
+        }
         was_active
     }
 

@@ -66,7 +66,7 @@ export async function confirmErasure(dest) {
 async function follow({ name, powers_off: powersOff }, dest) {
   const status = make('p', { role: 'status' });
   reveal(`Erasing ${name}`, [status, powersOff ? 'Leave it plugged in until it has switched itself off, and its activity LED stays dark. Only then is it erased.'
-    : 'Leave it on until its address, opened with http://, says that it is erased.']);
+    : 'Leave it on until its address, opened with http instead of https, says that it is erased.']);
   while (status.isConnected && byId('notice').hasAttribute('open')) {
     /** @type {?Erasure} */
     const now = await poll('_get_erasure', dest);

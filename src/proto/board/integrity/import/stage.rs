@@ -11,14 +11,13 @@ use std::time::Duration;
 use super::bucket_key::{BucketKey, with_label};
 use super::{Integrity, RingTag, Source, naming};
 use crate::board::context::{
-    AsideReason, Context, DataLoad, DataStore, LoadPurpose, StorePurpose, Timer,
+    AsideReason, Context, DataLoad, DataStore, LoadPurpose, RecordWalk, StorePurpose, Timer,
 };
 use roundel_base::id::Id;
-use roundel_base::item::{Item, Key};
-use roundel_base::limit;
+use roundel_base::item::Item;
 use roundel_base::member::ClusterId;
-use roundel_base::object::key::{self, is_block};
-use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
+use roundel_base::object::key;
+use roundel_base::store::{Batch, Change, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Stamp;
 
@@ -28,7 +27,7 @@ const RETRY_TIME: Duration = Duration::from_secs(1);
 /// The walk over the store.
 #[derive(Debug, Default)]
 pub(in crate::board::integrity) struct Stage {
-    after: Option<Key>,
+    walk: RecordWalk,
     /// The last page has been loaded.
     is_complete: bool,
     pub(in crate::board::integrity) retry_at: Option<Time>,
@@ -67,14 +66,14 @@ impl Integrity {
             self.stage = None;
             cx.rearm(cx.now.time, Timer::Bootstrap);
         } else {
-            load_page(cx, stage.after.clone());
+            load_page(cx, &stage.walk);
         }
     }
 
     pub(in crate::board::integrity) fn advance_stage(&mut self, cx: &mut Context) {
         let retry_at = self.stage.as_mut().map(|it| &mut it.retry_at);
         if retry_at.is_some_and(|it| it.take_if(|at| *at <= cx.now.time).is_some()) {
-            load_page(cx, None);
+            load_page(cx, &RecordWalk::default());
         }
     }
 
@@ -86,11 +85,10 @@ impl Integrity {
         let (Some(stage), Ok(Loaded::Page { items, next })) = (&mut self.stage, result) else {
             return self.on_staged(cx, false);
         };
-        // Blocks sort last. They stay, because only a record makes them visible.
-        stage.after = next.filter(|it| !is_block(it));
-        stage.is_complete = stage.after.is_none();
+        // The blocks stay, because only a record makes them visible.
+        stage.is_complete = !stage.walk.advance(cx, next);
         let (mut changes, mut newest) = (Vec::new(), None);
-        for item in items.into_iter().filter(|it| !is_block(&it.key)) {
+        for item in items {
             let (key, version) = (item.key.clone(), item.record.version);
             // Neither holds data, and both apply only to the ring that this board leaves.
             if item.record.value.is_none() || key::rest(&key, naming::CLAIMS).is_some() {
@@ -138,13 +136,6 @@ fn stored_ring(cx: &Context) -> ClusterId {
     (cx.roster.as_ref()).map_or_else(|| super::own_ring(cx), |it| it.cluster().id)
 }
 
-fn load_page(cx: &mut Context, after: Option<Key>) {
-    let load = Load::Page {
-        after,
-        prefix: String::new(),
-        which: ItemFilter::All,
-        items_max: limit::PAGE_ITEMS_MAX,
-        bytes_max: limit::PAGE_BYTES_MAX,
-    };
-    cx.load(load, LoadPurpose::Data(DataLoad::Stage));
+fn load_page(cx: &mut Context, walk: &RecordWalk) {
+    cx.load(walk.load(), LoadPurpose::Data(DataLoad::Stage));
 }

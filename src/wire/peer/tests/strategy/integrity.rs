@@ -5,7 +5,7 @@ use proptest::option;
 use proptest::prelude::*;
 
 use super::{id, text};
-use crate::peer::integrity::{IntegrityMessage, Report};
+use crate::peer::integrity::{IntegrityMessage, Report, Weight};
 use roundel_base::integrity::{Action, Checkpoint, DamagedFile, DataState, Finding};
 use roundel_base::member::{ClusterId, IncarnationId};
 use roundel_base::pair::{PairState, PairStatus};
@@ -61,19 +61,7 @@ pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
         checkpoint().prop_map(IntegrityMessage::Reached),
         checkpoint().prop_map(IntegrityMessage::Seen),
         Just(IntegrityMessage::CarryOn),
-        (
-            any::<([u8; 16], u64, bool)>(),
-            option::of((id(), any::<bool>()))
-        )
-            .prop_map(|((ring, bytes, flag), creator)| {
-                IntegrityMessage::Weight(Box::new(crate::peer::integrity::Weight {
-                    ring: ClusterId(ring),
-                    may_stay: flag,
-                    creator,
-                    bytes,
-                    is_reply: !flag,
-                }))
-            }),
+        weight().prop_map(|it| IntegrityMessage::Weight(Box::new(it))),
         (any::<[u8; 16]>(), any::<u64>(), status).prop_map(|(life, number, status)| {
             IntegrityMessage::Pair(IncarnationId(life), number, Box::new(status))
         }),
@@ -81,4 +69,18 @@ pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
             .prop_map(|(request, action)| IntegrityMessage::Ask { request, action }),
         report.prop_map(|report| IntegrityMessage::Report(Box::new(report))),
     ]
+}
+
+fn weight() -> impl Strategy<Value = Weight> {
+    let parts = (
+        any::<([u8; 16], bool, u64, bool)>(),
+        option::of((id(), any::<bool>())),
+    );
+    parts.prop_map(|((ring, may_stay, bytes, is_reply), creator)| Weight {
+        ring: ClusterId(ring),
+        may_stay,
+        creator,
+        bytes,
+        is_reply,
+    })
 }
