@@ -10,10 +10,10 @@ use serde_json::json;
 use crate::ROUNDEL;
 use crate::keys::give_key;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a script on a host, in the lab's directory.
-fn shell(lab: &Lab, host: usize, script: &str) -> Result<String, String> {
+pub fn shell(lab: &Lab, host: usize, script: &str) -> Result<String, String> {
     let mut shell = process::command("sh");
     shell.args([
         "-ec",
@@ -48,7 +48,7 @@ fn assert_has_all(lab: &Lab, nodes: &[Node], names: &[&str]) {
 }
 
 /// Waits until `status` on a board has the text, and returns it.
-fn wait_status(lab: &Lab, board: usize, text: &str) -> String {
+pub fn wait_status(lab: &Lab, board: usize, text: &str) -> String {
     wait::until(text, TIMEOUT, || {
         let status = shell(lab, board, "roundel status")?;
         status.contains(text).then(|| status.clone()).ok_or(status)
@@ -59,10 +59,17 @@ fn wait_status(lab: &Lab, board: usize, text: &str) -> String {
 fn boards_that_were_tried_alone_form_one_ring_with_the_data_of_both() {
     let lab = Lab::new(ROUNDEL, "late", 2);
     for (board, name) in ["first", "second"].into_iter().enumerate() {
-        store(&lab, &Node::start(&lab, board), name);
+        let _node = Node::start(&lab, board);
+        let script =
+            format!("echo {name} >{name}; roundel cp {name} ring:{name}/; roundel put {name} 1");
+        wait::until("it takes a file", TIMEOUT, || shell(&lab, board, &script));
     }
-    let nodes = ring::form(&lab, 0..2);
-    assert_has_all(&lab, &nodes, &["first", "second"]);
+    let _nodes = ring::form(&lab, 0..2);
+    let script =
+        "for it in first second; do roundel cp ring:$it/$it - | cmp - $it; roundel get $it; done";
+    for board in 0..2 {
+        wait::until("it has both", TIMEOUT, || shell(&lab, board, script));
+    }
     wait_status(&lab, 0, "Problems        none");
 }
 

@@ -30,6 +30,7 @@ mod link_local;
 mod load;
 mod login;
 mod merged;
+mod merging;
 mod network;
 mod offline;
 mod partial;

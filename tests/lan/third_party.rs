@@ -13,7 +13,7 @@ use roundel_test_support::wait;
 use crate::ROUNDEL;
 
 /// Returns the path of async-upnp-client's `upnp-client`, which tests/install.sh installs.
-fn upnp_client() -> String {
+pub fn upnp_client() -> String {
     let own = concat!(env!("CARGO_MANIFEST_DIR"), "/target/venv/bin/upnp-client");
     assert!(
         std::path::Path::new(own).exists(),

@@ -291,7 +291,8 @@ impl House {
     }
 }
 
-/// Returns what a ring lacks of the sides that have joined. With `stays`, the first keeps its names.
+/// Returns what a ring lacks of the sides that have joined. With `stays`, the first keeps its
+/// names.
 fn fault(
     world: &mut World,
     at: usize,

@@ -156,10 +156,10 @@ impl Home {
     fn ring_of(&mut self, at: usize) -> Option<ClusterId> {
         let (rings, seen) = &mut self.last_rings;
         for (board, event) in &self.world.events[*seen..] {
-            let (Event::Founded(ring) | Event::Joined(ring) | Event::Merged { survivor: ring, .. }) =
-                event
-            else {
-                continue;
+            let ring = match event {
+                Event::Founded(ring) | Event::Joined(ring) => ring,
+                Event::Merged { survivor, .. } => survivor,
+                _ => continue,
             };
             let former = rings.insert(*board, *ring);
             for (_, _, known) in &mut self.contents {
