@@ -115,6 +115,8 @@ pub(in crate::board) enum DataStore {
 pub(in crate::board) struct DataFlags {
     /// The store may have records in effect, other than blocks.
     pub(in crate::board) has_records: bool,
+    /// Records from another ring have yet to be added, so this board has not finished joining.
+    pub(in crate::board) is_importing: bool,
     /// A key that no replica has may still be restored, so "not found" would be a guess.
     pub(in crate::board) is_in_doubt: bool,
     /// No block may be freed, because a record that refers to it may return.

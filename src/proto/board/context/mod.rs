@@ -372,6 +372,8 @@ pub(in crate::board) struct Context {
     pub(in crate::board) was_split: bool,
     /// The hardware of this start, if the store has run on other hardware before.
     pub(in crate::board) moved_to: Option<Id>,
+    /// When a link to a board last came up that was not an online member.
+    pub(in crate::board) linked_at: Option<Time>,
     /// The store was emptied after damage, and the board has not synced with enough others yet.
     pub(in crate::board) is_resyncing: bool,
     /// Time at which the board resumed its membership.
@@ -443,6 +445,7 @@ impl Context {
             is_catching_up: false,
             was_split: false,
             moved_to: None,
+            linked_at: None,
             is_resyncing: false,
             resumed_at: Time::ZERO,
             roster: None,

@@ -13,6 +13,7 @@ use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::merge;
+use roundel_base::time::Time;
 use roundel_base::version::{Stamp, Version};
 
 /// Time after resuming within which the other boards report what they know about this one.
@@ -99,6 +100,13 @@ impl Context {
     pub(in crate::board) fn awaits_rollback_check(&self) -> bool {
         let is_fresh = self.now.time.since(self.resumed_at) < ROLLBACK_CHECK_TIME;
         is_fresh && self.is_behind() && self.unsynced.iter().any(|id| self.is_online(id))
+    }
+
+    /// Returns whether this store has moved to other hardware, and has just reached a board. It may
+    /// be a clone, which must meet its original before it offers any items.
+    pub(in crate::board) fn awaits_clone_check(&self) -> bool {
+        let is_recent = |at: &Time| self.now.time.since(*at) < ROLLBACK_CHECK_TIME;
+        self.moved_to.is_some() && self.linked_at.as_ref().is_some_and(is_recent)
     }
 
     /// Returns whether a version was written on this side of a partition that not all members have

@@ -164,7 +164,7 @@ impl Integrity {
     }
 
     /// Returns whether the records need no witness, because all are from elsewhere.
-    fn is_foreign(&self, cx: &Context) -> bool {
+    pub(super) fn is_foreign(&self, cx: &Context) -> bool {
         self.outside_since(cx).is_some() && self.ledger.import.home_until(cx.ring_id()).is_none()
     }
 

@@ -8,7 +8,7 @@
 
 use super::horizon::{IN_SYNC, VOID};
 use super::{Backoff, Integrity, has_reports};
-use crate::board::context::{AsideReason, Context, Notice, Phase};
+use crate::board::context::{AsideReason, Context, Notice, Phase, Timer};
 use roundel_base::call::{HealthProblem, Risk};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, Finding};
@@ -131,6 +131,10 @@ impl Integrity {
         self.publish_kept(cx);
         let has_yielded = matches!(self.ledger.undecided, Some(AsideReason::Yielded(_)));
         cx.data.awaits_ring = self.ledger.newest_aside.is_some() && !has_yielded;
+        let is_importing = self.is_foreign(cx);
+        if std::mem::replace(&mut cx.data.is_importing, is_importing) && !is_importing {
+            cx.rearm(cx.now.time, Timer::RequestRanges);
+        }
         cx.data.former_ring = self.ledger.former_ring;
     }
 

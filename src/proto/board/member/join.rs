@@ -444,7 +444,8 @@ impl Member {
         };
         let mut synced = self.membership.confirmed.clone();
         synced.insert(cx.me);
-        if view.is_covered_for(&cx.me, &synced) && cx.is_in_pointer_ring() {
+        if view.is_covered_for(&cx.me, &synced) && cx.is_in_pointer_ring() && !cx.data.is_importing
+        {
             self.change_entry(
                 cx,
                 Entry {

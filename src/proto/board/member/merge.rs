@@ -148,6 +148,10 @@ impl Member {
         let was_active = std::mem::take(&mut self.membership.yielding).is_active();
         // In mode `partial` the values have stayed.
         cx.data.has_records |= was_active;
+        if cx.is_rejoining() {
+            // This board and the members may have declared each other down.
+            self.reset_detector(cx, cx.detector.me().renewal + 1);
+        }
         if cx.imports_data() && (was_active || cx.roster.is_some() && !is_stored_ring(cx, ring)) {
             cx.notify(Notice::RingChanged);
         }

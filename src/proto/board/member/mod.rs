@@ -354,6 +354,9 @@ impl Member {
         hello: Hello,
     ) {
         let peer = hello.contact.id;
+        if !cx.is_online(&peer) {
+            cx.linked_at = Some(cx.now.time);
+        }
         cx.learn(hello.contact.clone());
         self.note_hint(
             cx.now,

@@ -442,7 +442,7 @@ impl Repair {
         if !self.handoff.wanted || !self.handoff.comparing.is_empty() {
             return;
         }
-        if cx.awaits_rollback_check() {
+        if cx.awaits_rollback_check() || cx.awaits_clone_check() {
             cx.rearm(cx.now.time + DEBOUNCE_TIME, Timer::Handoff);
             return;
         }
