@@ -14,6 +14,7 @@
 //! which some record has to wait is repeated. The owner's commands use the same walk, and so
 //! does the plan that `import` makes first, if some records were written outside the ring.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use super::horizon::Testimony;
@@ -485,10 +486,15 @@ impl Pass {
     }
 }
 
-/// Returns whether at least half of the full members among a key's replicas have answered.
+/// Returns whether most of the full members among a key's replicas have answered. Half of them
+/// suffice if the others are offline, as in a ring of two.
 fn has_enough_answers(cx: &Context, answers: &[(Id, Answer)]) -> bool {
     let full = (answers.iter()).filter(|it| cx.standing_of(&it.0) != Some(Standing::Joining));
-    full.clone().filter(|it| it.1 == Answer::Unknown).count() * 2 <= full.count()
+    let mut silent = full.clone().filter(|it| it.1 == Answer::Unknown);
+    match (silent.clone().count() * 2).cmp(&full.count()) {
+        Ordering::Equal => silent.all(|it| !cx.is_online(&it.0)),
+        order => order.is_lt(),
+    }
 }
 
 /// Returns whether this board is a full member whose store serves requests.
