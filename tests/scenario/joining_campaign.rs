@@ -15,6 +15,7 @@ use std::time::Duration;
 use roundel_base::call::{Call, Consistency, Event, HealthProblem};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
+use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_security::hex;
@@ -31,7 +32,9 @@ const STEPS: usize = 24;
 const SEEDS: u64 = 20;
 const SEEDS_LONG: u64 = 10_000;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 9] = [89, 201, 1_025, 1_170, 1_680, 2_807, 3_242, 3_399, 9_379];
+const SAVED_SEEDS: [u64; 13] = [
+    89, 201, 1_025, 1_170, 1_680, 2_807, 3_242, 3_399, 9_379, 40, 875, 921, 1_056,
+];
 /// The searches of discovery within which the boards must have found their rings.
 const SEARCHES_MAX: usize = 6;
 
@@ -257,11 +260,14 @@ impl Home {
         }
         let outdated = self.outdated();
         for (key, mut boards) in rings.clone() {
-            // A board that knows that a confirmation has removed it waits for that ring alone.
+            // A board that knows that a confirmation has removed it waits for that ring alone. One
+            // that does not know it reports that it cannot upgrade its format for another ring.
             let is_removed = |world: &mut World, at: usize| {
                 let (overview, id) = (world.overview(at), world.nodes[at].id);
                 let is_listed = overview.members.iter().any(|it| it.id == id);
-                key.is_none() && rings.len() > 1 && overview.cluster.is_some() && !is_listed
+                let is_apart = |it: &_| matches!(it, HealthProblem::ApartFromFiles(_));
+                let is_out = !is_listed || overview.health.troubles.iter().any(is_apart);
+                key.is_none() && rings.len() > 1 && overview.cluster.is_some() && is_out
             };
             boards.retain(|at| !outdated.contains(at) && !is_removed(&mut self.world, *at));
             let ids = BTreeSet::from_iter(boards.iter().map(|at| self.world.nodes[*at].id));
@@ -341,7 +347,12 @@ impl Home {
             self.world.request(ring[0], Call::Accept { id }).unwrap();
         }
         self.settle();
-        assert_eq!(self.rings().len(), 1);
+        if self.rings().len() > 1 {
+            // Boards of two formats meet only once the key from before the confirmation has ended.
+            self.run_for(limit::REVOKED_KEY_TIME);
+            self.settle();
+        }
+        assert_eq!(self.rings().len(), 1, "{}", self.describe());
     }
 }
 

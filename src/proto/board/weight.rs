@@ -9,7 +9,7 @@
 //! part of the data, and leaves the comparison to the other members.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::context::{LoadPurpose, Notice, Phase, RecordWalk};
@@ -43,6 +43,8 @@ pub(super) struct Weights {
     adopted: Option<(Kid, u64, Time)>,
     /// The boards of other rings, with their rings and the weight that each has sent.
     peers: BTreeMap<Id, (ClusterId, Option<Weight>)>,
+    /// The members that are in another ring by now, each with the ring that still lists it.
+    departed: BTreeSet<(Id, ClusterId)>,
     /// The links to boards that pair.
     offers: BTreeMap<LinkId, Pairing>,
 }
@@ -140,7 +142,9 @@ impl Board {
     /// Returns whether this board has its ring's data, or no other online member has.
     fn represents_ring(&self) -> bool {
         let cx = &self.cx;
-        let has_data = |id: &Id| cx.standing_of(id) == Some(Standing::Member);
+        let has_left =
+            |id| (cx.ring_id()).is_some_and(|it| self.weights.departed.contains(&(id, it)));
+        let has_data = |id: &Id| cx.standing_of(id) == Some(Standing::Member) && !has_left(*id);
         let is_partial = matches!(
             cx.standing_of(&cx.me),
             Some(Standing::Joining | Standing::Diskless)
@@ -156,6 +160,9 @@ impl Board {
         let Some(ring) = self.cx.ring_id().filter(|it| *it != other) else {
             return;
         };
+        let departed = &mut self.weights.departed;
+        departed.insert((peer, ring));
+        departed.retain(|it| it.1 == ring && self.cx.standing_of(&it.0) == Some(Standing::Member));
         if self.cx.is_partial() || !self.cx.is_linked(&peer) || !self.represents_ring() {
             return;
         }

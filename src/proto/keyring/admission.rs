@@ -180,9 +180,13 @@ impl Keys {
 
     /// Records that a board has joined and proved this key.
     pub fn record_joined(&mut self, id: &Id, kid: &Kid) {
-        self.accepted.remove(id);
+        let is_valid = self.client_keyring().find(kid).is_some();
+        // A board with only a replaced key may close the link before it has taken the new one.
+        if is_valid {
+            self.accepted.remove(id);
+        }
         self.join_requests.remove(id);
-        if self.is_unknown(id) && self.client_keyring().find(kid).is_some() {
+        if self.is_unknown(id) && is_valid {
             self.is_dirty |= self.lineage.note_known(id);
         }
     }

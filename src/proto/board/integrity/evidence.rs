@@ -6,6 +6,8 @@
 //! Two boards count as replicas of each other only while each reports a working disk and an open
 //! horizon for the other. A board requests whichever of that is missing.
 
+use std::time::Duration;
+
 use super::horizon::{IN_SYNC, VOID};
 use super::{Backoff, Integrity, has_reports};
 use crate::board::context::{AsideReason, Context, Notice, Phase, Timer};
@@ -20,6 +22,8 @@ use roundel_wire::peer::integrity::IntegrityMessage;
 const WATCHED_BOARDS_MAX: usize = 16;
 /// Hours of running time without a complete scrub after which that is a problem.
 const UNVERIFIED_HOURS_MAX: u32 = 45 * 24;
+/// A board finishes joining once its import is retried with this delay.
+const IMPORT_DELAY_MAX: Duration = Duration::from_secs(3);
 
 impl Integrity {
     /// Returns the problems of this board's own data.
@@ -131,7 +135,8 @@ impl Integrity {
         self.publish_kept(cx);
         let has_yielded = matches!(self.ledger.undecided, Some(AsideReason::Yielded(_)));
         cx.data.awaits_ring = self.ledger.newest_aside.is_some() && !has_yielded;
-        let is_importing = self.is_foreign(cx);
+        // The answers that an import waits for may in turn wait for the end of the join.
+        let is_importing = self.is_foreign(cx) && self.review.retry.delay < IMPORT_DELAY_MAX;
         if std::mem::replace(&mut cx.data.is_importing, is_importing) && !is_importing {
             cx.rearm(cx.now.time, Timer::RequestRanges);
         }
