@@ -95,9 +95,8 @@ impl Plan {
             let bytes = counter("store_disk_bytes").map_or(0, |it| it.1);
             format!(
                 "It has no ring to hand its data to, and may have the only replica. What no other \
-                 board has is lost: up to {} in {} records of keys and files.",
-                megabytes(bytes),
-                overview.health.items
+                 board has is lost: up to {} of keys and files.",
+                megabytes(bytes)
             )
         });
         if has_aside || counter(COUNTER_FOREIGN_STORE).is_some() {

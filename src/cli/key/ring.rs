@@ -305,7 +305,8 @@ async fn describe_left_out(board: &mut rpc::Client, mut members: Vec<String>) ->
     (!covered.is_empty() && !members.is_empty()).then(|| {
         format!(
             "offline, and so not confirmed: {}. Such a board waits for `roundel key accept` when \
-             it returns, and keeps its data",
+             it returns, and keeps its data. Until then, files that only it has are missing: if it \
+             is yours, switch it on before you run a program that syncs with the ring",
             members.join(", ")
         )
     })

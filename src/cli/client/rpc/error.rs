@@ -204,6 +204,16 @@ impl From<RpcError> for Failure {
                 "a write may or may not have been applied; it is safe to repeat a put or remove \
                  that has no condition",
             ),
+            RpcError::Foreign {
+                address,
+                status: 410,
+                excerpt,
+            } if excerpt.contains("erased") => Failure::new(
+                Kind::Unavailable,
+                format!("the board at {address} is erased, or is being erased"),
+                "when that is done, restart it to use it as a new board, or choose another with \
+                 --node HOST:PORT",
+            ),
             RpcError::Foreign { .. } => Failure::new(
                 Kind::Failed,
                 what,

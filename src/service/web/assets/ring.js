@@ -42,7 +42,8 @@ export const present = () => nodes.filter((node) => node.alive && node.hash !== 
 /** @returns {string[]} A sentence about the offline boards, which a confirmation leaves out, if there are any. */
 export function leftOut() {
   const names = nodes.filter((node) => !node.alive).map(called);
-  return names.length ? [`Offline, and so not included: ${names.join(', ')}. Such a board waits for Accept when it returns, and keeps its data.`] : [];
+  return names.length ? [`Offline, and so not included: ${names.join(', ')}. Such a board waits for Accept when it returns, and keeps its data. `
+    + 'Until then, files that only it has are missing, so switch it on first if it is yours.'] : [];
 }
 export const nodeOf = (hash) => nodes.find((node) => node.hash === hash);
 export const nameOf = (hash) => { const node = nodeOf(hash); return node ? called(node) : short(hash); };
