@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use roundel_base::activity::Activity;
 use roundel_base::call::Call;
 use roundel_base::keys::COUNTER_AWAITS_ADMISSION;
 use roundel_base::outsider::MergeStep;
@@ -192,4 +193,18 @@ fn two_absent_boards_are_accepted_one_by_one() {
     for (key, id) in [("shared", 1), ("apart", 2)] {
         assert_eq!(file::get(&mut world, 0, key), Ok(id));
     }
+}
+
+#[test]
+fn absent_board_that_was_confirmed_elsewhere_cannot_revoke_the_owners_board() {
+    let mut world = paired(2);
+    world.partition(&[&[0], &[1]]);
+    world.run_for(SECOND * 20);
+    (0..2).for_each(|at| confirm(&mut world, at));
+    let without = Some(world.nodes[0].id);
+    world.request(1, Call::Rotate { without }).unwrap();
+    world.heal();
+    run_searches(&mut world, 3);
+    drop(world.put(0, "key", "1").unwrap());
+    assert_ne!(world.board(0).activity(), Activity::Out);
 }

@@ -110,10 +110,11 @@ impl Board {
         })
     }
 
-    /// Returns whether a board's refusals count. To remove all members does not silence them.
+    /// Returns whether a board's refusals count. To remove all members does not silence them, but
+    /// a board that a confirmation has left out has no say.
     pub(super) fn believes(&self, signer: &Id) -> bool {
-        let is_member = self.cx.is_member(signer) || self.cx.is_alone();
-        is_member
+        let is_former = self.cx.is_alone() && !self.keys.is_unknown(signer);
+        (self.cx.is_member(signer) || is_former)
             && self.has_refusals()
             && self.knows_board(signer)
             && !self.keys.is_revoked(signer)

@@ -32,14 +32,20 @@ use roundel_base::endpoint::{SocketAddr, with_port};
 use roundel_base::id::Id;
 use roundel_base::integrity::META_LINEAGE;
 use roundel_base::pair::{META_MANDATE, META_WRITTEN};
-use roundel_base::store::{Batch, Change, META_DAMAGE, META_ROSTER};
+use roundel_base::store::{Batch, Change, META_AWAITED, META_DAMAGE, META_ROSTER};
 use roundel_base::version::Stamp;
 use roundel_wire::peer::Hello;
 
 /// Meta name of the [`Record`].
 const META_IDENTITY: &str = "identity";
 /// The metas that describe a member, and do not apply to the new board.
-const MEMBER_METAS: [&str; 4] = [META_DAMAGE, META_LINEAGE, META_MANDATE, META_WRITTEN];
+const MEMBER_METAS: [&str; 5] = [
+    META_AWAITED,
+    META_DAMAGE,
+    META_LINEAGE,
+    META_MANDATE,
+    META_WRITTEN,
+];
 
 /// The stored history of a board's identity: its hardware, its moves and a pending change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
