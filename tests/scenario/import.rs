@@ -43,6 +43,16 @@ enum Apart {
     Revoked,
     /// A member is removed while it is cut off.
     Removed,
+    /// The same, and it removes the other members too.
+    RemovedMutually,
+}
+
+impl Apart {
+    /// Returns whether the board has had the home ring's data.
+    fn is_related(self) -> bool {
+        use Apart::{Confirmed, Renamed, Tried, TriedSingly};
+        !matches!(self, Tried | TriedSingly | Confirmed | Renamed)
+    }
 }
 
 /// The state of one side before the join.
@@ -110,7 +120,7 @@ impl House {
             Apart::Tried => vec![Vec::from_iter(new..new + size)],
             Apart::TriedSingly => vec![vec![new], vec![new + 1]],
             Apart::Confirmed | Apart::Renamed | Apart::Cloned => vec![vec![new]],
-            Apart::Left | Apart::Revoked | Apart::Removed => vec![vec![self.home.pop().unwrap()]],
+            _ => vec![vec![self.home.pop().unwrap()]],
         };
         let (at, id) = (sides[0][0], self.world.nodes[sides[0][0]].id);
         match way {
@@ -133,12 +143,11 @@ impl House {
             Apart::Confirmed => self.request(at, Call::Confirm { seen: None }),
             Apart::Left => self.request(at, Call::Check(InternalCall::Resume)),
             Apart::Revoked => self.request(0, Call::Rotate { without: Some(id) }),
-            Apart::Removed => self.request(0, Call::Forget { id }),
+            Apart::Removed | Apart::RemovedMutually => self.request(0, Call::Forget { id }),
             _ => {}
         }
-        // The board must serve its files alone. A removed one that removes the others too would
-        // only be one side of a split.
-        if matches!(way, Apart::Cloned | Apart::Revoked) {
+        // The board must serve its files alone.
+        if matches!(way, Apart::Cloned | Apart::Revoked | Apart::RemovedMutually) {
             for id in Vec::from_iter(self.home.iter().map(|it| self.world.nodes[*it].id)) {
                 attempt(&mut self.world, at, Call::Forget { id });
             }
@@ -250,7 +259,11 @@ impl House {
             ways.push(Apart::Confirmed);
             ways.extend((size > 1).then_some(Apart::Revoked));
         }
-        let way = ways[self.rng.random_range(0..ways.len())];
+        let way = match ways[self.rng.random_range(0..ways.len())] {
+            // Two sides of equal size heal like a split.
+            Apart::Removed if size > 2 && self.rng.random() => Apart::RemovedMutually,
+            way => way,
+        };
         println!("{:?}: {way:?} from {size} boards", self.world.now);
         self.change_randomly(&self.home.clone(), 6);
         self.world.run_for(SECOND * 2);
@@ -264,11 +277,8 @@ impl House {
         }
         let mut had = Vec::from_iter(sides.iter().map(|side| self.read(side[0])));
         // What the home ring has removed or replaced stays so, if the other board only had a copy.
-        let is_related = matches!(
-            way,
-            Apart::Cloned | Apart::Left | Apart::Revoked | Apart::Removed
-        );
-        if is_related {
+        let is_related = way.is_related();
+        if is_related && way != Apart::RemovedMutually {
             had[1].keys.retain(|key| !before.keys.contains(key));
             let files = had[1].files.values_mut();
             files.for_each(|it| it.retain(|_, id| *id > shared_until));
@@ -310,10 +320,7 @@ fn fault(
     {
         return Some(format!("the key {key} is missing at {at}"));
     }
-    let is_foreign = !matches!(
-        way,
-        Apart::Cloned | Apart::Left | Apart::Revoked | Apart::Removed
-    );
+    let is_foreign = !way.is_related();
     for (index, side) in had.iter().enumerate() {
         for (bucket, files) in side.files.iter().filter(|it| !it.1.is_empty()) {
             let has_all = |(name, there): (&String, &_)| {
@@ -434,4 +441,94 @@ fn heavier_ring_keeps_its_strong_values_its_key_and_its_names() {
         world.run_for(SECOND);
         assert!(renamed(world, 1).is_empty());
     }
+}
+
+/// Returns the buckets with the ids of their files.
+fn buckets(world: &mut World, at: usize) -> Vec<(String, Vec<u64>)> {
+    let files = read_files(world, at).unwrap_or_default().into_iter();
+    Vec::from_iter(files.map(|(name, it)| (name, Vec::from_iter(it.into_values()))))
+}
+
+/// Joins the boards, and expects buckets whose names begin like these, with these files.
+fn expect_buckets(house: &mut House, boards: &[usize], expected: &[(&str, Vec<u64>)]) {
+    house.join(boards, false, |world, at| {
+        let found = buckets(world, at);
+        let mut pairs = found.iter().zip(expected);
+        let is_same = pairs.all(|(it, want)| it.0.starts_with(want.0) && it.1 == want.1);
+        (!is_same || found.len() != expected.len()).then(|| format!("{found:?}"))
+    });
+}
+
+#[test]
+fn board_that_has_removed_its_ring_and_all_data_takes_nothing_from_home() {
+    for seed in 0..6 {
+        let mut house = House::new(seed, 3, seed % 2 == 0);
+        let real = house
+            .change(0, Change::PutFile("laptop", "config"))
+            .unwrap();
+        for key in ["key", "strong/a"] {
+            house.world.put(0, key, "home").unwrap();
+        }
+        house.world.run_for(SECOND * 5);
+        house.take_apart(Apart::RemovedMutually);
+        house.world.run_for(SECOND * 10);
+        house.change(2, Change::RemoveBucket("laptop")).unwrap();
+        let other = house
+            .change(2, Change::PutFile("laptop", "config"))
+            .unwrap();
+        for key in ["key", "strong/a"] {
+            house.world.remove(2, key).unwrap();
+        }
+        let expected = [("laptop", vec![real]), ("laptop-", vec![other])];
+        expect_buckets(&mut house, &[0, 1, 2], &expected);
+        house.world.run_for(SECOND * 10);
+        for (at, key) in [(0, "key"), (2, "key"), (0, "strong/a"), (2, "strong/a")] {
+            assert_eq!(house.world.get(at, key).unwrap(), "\"home\"", "{key}");
+        }
+    }
+}
+
+#[test]
+fn second_board_of_a_trial_ring_stays_out_of_a_new_bucket_of_the_same_name() {
+    for seed in 0..6 {
+        let mut house = House::new(seed, 1, seed % 2 == 0);
+        house.separate(&[vec![0], vec![1, 2]]);
+        (1..3).for_each(|at| house.world.start(at));
+        house.world.converge(&[1, 2], SECOND * 20);
+        let mut put = |at, bucket, file| house.change(at, Change::PutFile(bucket, file)).unwrap();
+        let photos = vec![put(0, "photos", "config"), put(0, "photos", "data")];
+        let trial = vec![put(1, "laptop", "config")];
+        house.world.run_for(SECOND * 5);
+        house.world.kill(2);
+        let expected = [("laptop", trial.clone()), ("photos", photos.clone())];
+        expect_buckets(&mut house, &[0, 1], &expected);
+        house.change(0, Change::RemoveBucket("laptop")).unwrap();
+        let real = ["config", "data"].map(|it| house.change(0, Change::PutFile("laptop", it)));
+        house.world.start(2);
+        let real = Vec::from_iter(real.into_iter().flatten());
+        let expected = [("laptop", real), ("laptop-", trial), ("photos", photos)];
+        expect_buckets(&mut house, &[0, 1, 2], &expected);
+    }
+}
+
+#[test]
+fn backup_that_was_continued_apart_keeps_the_files_that_home_has_pruned() {
+    let mut house = House::new(1, 3, true);
+    let old = house
+        .change(0, Change::PutFile("laptop", "config"))
+        .unwrap();
+    let other = ["config", "data"].map(|it| house.change(0, Change::PutFile("photos", it)));
+    house.world.run_for(SECOND * 5);
+    house.take_apart(Apart::Left);
+    let new = house.change(2, Change::PutFile("laptop", "data")).unwrap();
+    house
+        .change(0, Change::RemoveFile("laptop", "config"))
+        .unwrap();
+    let other = Vec::from_iter(other.into_iter().flatten());
+    let expected = [
+        ("laptop", vec![]),
+        ("laptop-", vec![old, new]),
+        ("photos", other),
+    ];
+    expect_buckets(&mut house, &[0, 1, 2], &expected);
 }

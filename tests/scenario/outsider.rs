@@ -234,3 +234,43 @@ fn new_board_joins_an_older_ring_if_it_is_blank_or_was_accepted_there() {
         assert_eq!(waiting(&mut world, 2), []);
     }
 }
+
+/// The new board yields whatever the ring ids are, because only it can follow the rules.
+#[test]
+fn unconfirmed_board_with_data_only_adds_to_an_older_ring() {
+    for (seed, size) in (0..12).map(|it| (it, 1 + it as usize % 2)) {
+        let (mut world, _) = crate::joining_campaign::seeded_world(seed);
+        world.key = None;
+        (0..size).for_each(|at| world.nodes[at].lacks_reports = true);
+        let (old, boards) = (all(size), all(size + 1));
+        world.partition(&[&old, &[size]]);
+        boards.iter().for_each(|at| world.start(*at));
+        world.converge(&old, SECOND * 20);
+        world.run_for(SECOND * 4);
+        for (at, value) in [(0, "home"), (size, "trial")] {
+            for key in ["key", "strong/a"] {
+                drop(world.put(at, key, value).unwrap());
+            }
+        }
+        world.remove(size, "key").unwrap();
+        drop(world.put(size, "brought", "1").unwrap());
+        world.heal();
+        for _ in 0..3 {
+            boards.iter().for_each(|at| world.announce(*at));
+            world.run_for(SECOND * 10);
+            for id in waiting(&mut world, size) {
+                assert_eq!(size, 1, "a ring of several boards does not wait for one");
+                world.request(size, Call::Accept { id }).unwrap();
+            }
+        }
+        assert!(world.is_converged(&boards), "{seed}");
+        // A board that is accepted offers its strong keys like any newcomer.
+        let strong = (size > 1).then_some(("strong/a", "home"));
+        for (key, value) in [("key", "home"), ("brought", "1")]
+            .into_iter()
+            .chain(strong)
+        {
+            assert_eq!(world.get(0, key), Ok(format!("{value:?}")), "{seed} {key}");
+        }
+    }
+}

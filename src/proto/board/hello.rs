@@ -402,7 +402,9 @@ impl Board {
         if !self.cx.is_future(hello.high_water) {
             self.cx.clock.observe_high_water(hello.high_water);
         }
-        self.member.on_peer_up(&mut self.cx, remote, hello);
+        let is_confirmed = self.keys.is_confirmed();
+        self.member
+            .on_peer_up(&mut self.cx, remote, hello, is_confirmed);
         self.pair.on_reachable(&mut self.cx, &peer);
     }
 

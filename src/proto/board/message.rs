@@ -133,6 +133,7 @@ impl Board {
                 self.member.lineage.on_loss(&mut self.cx);
             }
             DataEvent::TakenFrom(_) => self.program.prepare_for_ring(&mut self.cx),
+            DataEvent::WasOutside => self.strong.retire_own_log(&mut self.cx),
             DataEvent::RolledBack => self.strong.handle_rollback(&mut self.cx),
             _ => {}
         }

@@ -75,6 +75,11 @@ fn shows_data(hello: &Hello) -> bool {
     hello.high_water.0 > 0 || session::is_raised(&hello.versions)
 }
 
+/// See `Board::identity_rank`.
+fn has_several_boards(hello: &Hello) -> bool {
+    hello.established_ms & 1 == 1
+}
+
 fn is_older_with_data(hello: &Hello) -> bool {
     shows_data(hello) && !hello.contact.lists_protocol(VERSION_IMPORT)
 }
@@ -117,8 +122,7 @@ impl Board {
                     name: hello.contact.name.clone(),
                     endpoint,
                     size: RingSize {
-                        // See `Board::identity_rank`.
-                        has_several_boards: hello.established_ms & 1 == 1,
+                        has_several_boards: has_several_boards(hello),
                         has_data: shows_data(hello),
                     },
                     at: self.cx.now.time,
@@ -225,6 +229,8 @@ impl Board {
             && self.cx.phase == Phase::Joined
             && self.has_data()
             && !self.keys.is_open()
+            // This board joins that ring instead (`member/merge`).
+            && !(has_several_boards(hello) && self.cx.is_alone() && !self.keys.is_confirmed())
             // A board that is limited to an old protocol behaves like that release.
             && self.cx.protocols.contains(&VERSION_INTEGRITY)
             && !self.keys.is_accepted(&id)

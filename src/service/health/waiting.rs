@@ -17,7 +17,8 @@ use super::report::{Report, counter};
 const NAMED_MAX: usize = 4;
 /// The warning about a board of an earlier release that has data. It brings its files and its
 /// removals along, and of two with one name the later wins. It may have to discard its S3 keys.
-const TRIAL_BACKUP: &str = "Update it first if you can. If you have tried a backup on it under the \
+const TRIAL_BACKUP: &str = "Update it first if you can. Never erase a board that has your real \
+    backups. If you have tried a backup on it under the \
     exact name of a real one, erase that board first: copy any other files and keys that you need \
     to your computer, then flash its SD card again, or stop it and empty its data directory. The \
     trial could spoil the real backup, even if you delete it. Backups with other names are kept: \

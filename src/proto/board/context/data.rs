@@ -56,6 +56,8 @@ pub(in crate::board) enum DataEvent {
     SettingAside(AsideReason),
     /// The board leaves its ring for this one, and must set its records aside first.
     Yielding(ClusterId),
+    /// This board has carried on without the side that stays the ring, and has been removed there.
+    WasOutside,
     /// Another ring has accepted this board. Until it joins, it is alone in a ring with this id.
     /// The label is that of the ring which it had before.
     Accepted(ClusterId, String),

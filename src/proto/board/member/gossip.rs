@@ -138,11 +138,15 @@ impl Member {
                     }
                     self.note_own_contact(cx, seen);
                 }
+                let resolution = mutual_removal::resolve(cx, state);
                 let Some(roster) = cx.roster.as_mut() else {
                     return;
                 };
                 let merged_boards = merged_boards(roster, state);
-                let changes = roster.merge(state);
+                let changes = roster.merge(resolution.as_ref().map_or(state, |it| &it.state));
+                if resolution.is_some_and(|it| it.is_smaller) {
+                    self.rejoin_larger_side(cx);
+                }
                 self.note_merged_boards(cx, &merged_boards);
                 if let Some(contact) = state.contacts.iter().find(|c| c.id == cx.me) {
                     if contact.endpoint == cx.settings.endpoint {

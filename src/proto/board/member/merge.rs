@@ -70,13 +70,21 @@ impl Member {
     }
 
     /// Handles the hello of a board of another ring.
-    pub(super) fn on_other_ring_up(&mut self, cx: &mut Context, hello: &Hello, mine: &Cluster) {
+    pub(super) fn on_other_ring_up(
+        &mut self,
+        cx: &mut Context,
+        hello: &Hello,
+        mine: &Cluster,
+        is_confirmed: bool,
+    ) {
         let (peer, Some(theirs)) = (&hello.contact.id, &hello.cluster) else {
             return;
         };
-        let is_blank = !cx.data.has_records && cx.is_alone() && !cx.is_partial();
+        // Only this board can follow the rules of an import, so it yields unless it is confirmed.
+        let may_yield = !cx.data.has_records || !is_confirmed;
+        let may_yield = may_yield && cx.is_alone() && !cx.is_partial();
         let is_older = cx.imports_data() && !cx.lists_protocol(peer, VERSION_IMPORT);
-        if is_blank && is_older && hello.high_water > Stamp(0) && theirs.mode == mine.mode {
+        if may_yield && is_older && hello.high_water > Stamp(0) && theirs.mode == mine.mode {
             // That board would yield to a lower id, but cannot join a board without a ring.
             self.leave_ring(cx);
             return self.request_join(cx, peer);

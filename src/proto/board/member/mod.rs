@@ -26,6 +26,7 @@ mod join;
 mod leave;
 mod lineage;
 mod merge;
+mod mutual_removal;
 mod partition;
 mod quarantine;
 mod removal;
@@ -352,6 +353,7 @@ impl Member {
         cx: &mut Context,
         remote: SocketAddr,
         hello: Hello,
+        is_confirmed: bool,
     ) {
         let peer = hello.contact.id;
         if !cx.is_online(&peer) {
@@ -397,7 +399,7 @@ impl Member {
                 }
                 match theirs {
                     Some(theirs) if theirs.id != mine.id => {
-                        self.on_other_ring_up(cx, &hello, &mine);
+                        self.on_other_ring_up(cx, &hello, &mine, is_confirmed);
                     }
                     Some(_) if hello.knowledge != cx.gossip_digest() => cx.compare_rosters(&peer),
                     Some(_) => {}

@@ -28,7 +28,7 @@ use std::time::Duration;
 use super::conflict::{Copies, copy_name, has_content, object_of};
 use super::{Pair, has_statuses, is_intact};
 use crate::board::context::{
-    CallPurpose, Context, DataEvent, LoadPurpose, Notice, Phase, Rule, StorePurpose,
+    CallPurpose, Context, DataEvent, LoadPurpose, Notice, Phase, Rejoin, Rule, StorePurpose,
 };
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key, Record};
@@ -111,7 +111,8 @@ fn partner_for_rejoin(cx: &Context) -> Option<Option<(Id, Writer)>> {
 impl Pair {
     /// Returns whether files need a comparison before they are exchanged, and the board for it.
     fn rescue_partner(&self, cx: &Context) -> Option<Option<(Id, Writer)>> {
-        if !Rule::FileBeatsRemoval.is_enforced() {
+        // A board that sets its records aside exchanges none.
+        if !Rule::FileBeatsRemoval.is_enforced() || cx.rejoin == Rejoin::Discarding {
             return None;
         } else if cx.is_rejoining() {
             return partner_for_rejoin(cx);

@@ -73,6 +73,18 @@ struct Evidence {
     is_shared: bool,
     /// One of its records would replace one of the ring's, or be replaced.
     has_clash: bool,
+    /// It has a file that was written outside the ring.
+    has_new: bool,
+    /// It has an older file that the ring has removed since.
+    has_removed: bool,
+}
+
+impl Evidence {
+    /// Returns whether the new files can go into the ring's bucket. A new backup may rely on older
+    /// files, so the ring must still have those.
+    fn may_share(self) -> bool {
+        self.is_shared && !self.has_clash && !(self.has_new && self.has_removed)
+    }
 }
 
 /// The buckets that need a name, with the names under which they are set aside.
@@ -194,11 +206,13 @@ impl Integrity {
         let is_new = self.outside_since(cx).is_some_and(|it| version.stamp > it);
         let is_bucket = key::rest(&item.key, key::BUCKETS).is_some();
         evidence.is_shared |= self.ledger.import.home_until(cx.ring_id()).is_some();
+        let is_file = is_compared(item) && !is_bucket;
         match Answer::newest(answers) {
             Answer::Has(theirs) if theirs == version => evidence.is_shared |= is_bucket,
             // An older record is one that the ring has had, and has replaced since.
             Answer::Has(_) => evidence.has_clash |= is_new || is_bucket,
-            _ => {}
+            _ if is_new => evidence.has_new |= is_file,
+            _ => evidence.has_removed |= is_file,
         }
     }
 }

@@ -12,6 +12,7 @@
 //!
 //! Claims are written by quorum and listed completely, so of two boards at least one sees the
 //! other's. A grant is written before any file, and stays for the boards that arrive later.
+//! They pass it over if the ring has other files of the same names there by then.
 //!
 //! | Own key | Meaning |
 //! |---|---|
@@ -119,7 +120,8 @@ impl Naming {
         let Some((source, evidence, name)) = self.current() else {
             return Progress::Pending;
         };
-        let keeps_name = self.attempt == 0 && evidence.is_shared && !evidence.has_clash;
+        let keeps_name = self.attempt == 0 && evidence.may_share();
+        let reused = evidence.has_clash.then(|| source.name.clone());
         let (own, (items, next)) = match reply {
             Reply::Page { items, next, .. } => (claimant(source), (items, next)),
             _ => Default::default(),
@@ -144,7 +146,7 @@ impl Naming {
             Step::Listing => {
                 let claims = items.iter().filter_map(|it| key::rest(&it.key, CLAIMS));
                 for (claimed, by) in claims.filter_map(|it| it.split_once('/')) {
-                    if by.strip_suffix('/') == Some(&own) {
+                    if by.strip_suffix('/') == Some(&own) && reused.as_deref() != Some(claimed) {
                         return Progress::Named(claimed.to_owned(), true);
                     }
                     self.is_taken |= claimed == name && by != own;

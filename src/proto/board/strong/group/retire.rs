@@ -5,7 +5,8 @@
 //! log on disk, and so cannot vote. The surviving ring records where each offered log ended, which
 //! tells it whose keys are the newest.
 //!
-//! The log of a board that has yielded its identity to a clone is retired in the same way.
+//! The log of a board that has yielded its identity to a clone is retired in the same way, and so
+//! is that of the smaller side after a mutual removal.
 
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use roundel_base::call::{CallError, Event, Reply, StrongReply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
+use roundel_base::rng::RngExt;
 use roundel_base::strong::request::{
     Answer, EpochPosition, MergeChunk, MergeConflict, Request, Revision,
 };
@@ -20,7 +22,7 @@ use roundel_base::time::Time;
 use roundel_wire::peer::strong::{Body, ClientOp};
 
 use super::apply_whole_log;
-use crate::board::context::{Context, DataEvent, Notice};
+use crate::board::context::{Context, DataEvent, Notice, StorePurpose};
 use crate::board::strong::Strong;
 use crate::board::strong::client::{ReplyKind, Submission};
 use crate::board::strong::storage::{Metadata, Voter};
@@ -226,6 +228,25 @@ impl Strong {
 
     pub(in crate::board) fn is_disowning_log(&self) -> bool {
         self.former.is_some()
+    }
+
+    /// Retires the log as that of another ring, because this board has carried on without the side
+    /// that stays. Its epoch may be the later one, and would void the logs of that side.
+    pub(in crate::board) fn retire_own_log(&mut self, cx: &mut Context) {
+        if !self.loader.is_loaded() {
+            return self.disown_log(Some(cx.me), true);
+        }
+        if !self.is_unused() && !self.retirement.has_keys() {
+            self.step_down(cx);
+            if self.storage.header.is_some() {
+                let ring = ClusterId(cx.rng.random());
+                self.storage.reassign_log(cx, ring);
+            }
+            self.storage.meta.ring = None;
+            self.follow_ring(cx);
+            self.storage.save_meta(cx, StorePurpose::StrongMeta);
+            self.process(cx);
+        }
     }
 
     /// Retires the log of a former identity as that of a ring of its own.
