@@ -79,6 +79,11 @@ fn member_hands_its_data_over_and_stays_away_once_it_is_erased() {
     assert_erased(&ring.data(1));
     assert!(ring.boards[1].is_running());
     assert_eq!(ring.boards[1].client().get("/").unwrap().status, 410);
+    assert_says(
+        &format!("status {}", node(&ring, 1)),
+        4,
+        "this board is erased",
+    );
     assert_eq!(ring.call(0, "get_node_state", json!({}))["members"], 1);
     let photo = send(&ring.boards[0], &key, "GET", "/photos/a", "");
     assert_eq!(photo.body.len(), 2_500_000);
@@ -87,7 +92,7 @@ fn member_hands_its_data_over_and_stays_away_once_it_is_erased() {
     let params = json!({"node": other});
     ring.boards[0].call("erase_board", params).unwrap_err();
     let erase = format!("erase {} --yes", node(&ring, 0));
-    assert_says(&erase, 2, "MB in");
+    assert_says(&erase, 2, "MB of keys and files");
     assert_says(&format!("{erase} --discard"), 0, "the board is erased");
     assert_erased(&ring.data(0));
 }

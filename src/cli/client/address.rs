@@ -48,7 +48,8 @@ pub(crate) async fn of_ring_or(client: &mut Client, board: SocketAddr) -> String
         note(
             "this link-local address names a network interface of this machine, after the %25. On \
              another machine, use the name of that one's interface. Browsers and most backup \
-             programs cannot use it: connect the boards to a router, so that they get other addresses",
+             programs cannot use it: connect the boards to a router, so that they get other \
+             addresses",
         );
     }
     zone::in_url(board)

@@ -158,6 +158,24 @@ pub enum RpcError {
     Answer(Answer),
 }
 
+/// Describes a response that is not JSON-RPC. An erased board answers like that too.
+fn unexpected_server(what: String, status: u16, excerpt: &str) -> Failure {
+    match status == 410 && excerpt.contains("erased") {
+        true => Failure::new(
+            Kind::Unavailable,
+            "this board is erased, or is being erased",
+            "when that is done, restart it to use it as a new board, or choose another with \
+             --node HOST:PORT",
+        ),
+        false => Failure::new(
+            Kind::Failed,
+            what,
+            "another program may be using that port; find boards with `roundel search` and \
+             choose one with --node HOST:PORT",
+        ),
+    }
+}
+
 impl From<RpcError> for Failure {
     fn from(error: RpcError) -> Self {
         let what = error.to_string();
@@ -205,21 +223,8 @@ impl From<RpcError> for Failure {
                  that has no condition",
             ),
             RpcError::Foreign {
-                address,
-                status: 410,
-                excerpt,
-            } if excerpt.contains("erased") => Failure::new(
-                Kind::Unavailable,
-                format!("the board at {address} is erased, or is being erased"),
-                "when that is done, restart it to use it as a new board, or choose another with \
-                 --node HOST:PORT",
-            ),
-            RpcError::Foreign { .. } => Failure::new(
-                Kind::Failed,
-                what,
-                "another program may be using that port; find boards with `roundel search` and \
-                 choose one with --node HOST:PORT",
-            ),
+                excerpt, status, ..
+            } => unexpected_server(what, status, &excerpt),
             RpcError::Answer(answer) => {
                 let (kind, next) = remedy_for(answer.code, &answer.data);
                 let reason = answer.data["reason"].as_str().unwrap_or_default();

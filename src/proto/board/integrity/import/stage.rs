@@ -98,6 +98,9 @@ impl Integrity {
                 self.stage_record(cx, item, &mut changes);
             }
         }
+        if changes.is_empty() {
+            return self.on_staged(cx, true);
+        }
         // The names are stored before the records that have them.
         newest.inspect(|it| self.note_aside(cx, *it));
         let batch = Batch {

@@ -66,7 +66,8 @@ fn blank_boards_are_no_witnesses_even_if_their_rings_merge_during_the_review() {
         world.request(second, raise).unwrap();
         world.delays.load = SECOND / 2;
         world.start(0);
-        assert!((0..100).any(|_| {
+        // Before it joins, the board loads a page for each first letter of its records.
+        assert!((0..200).any(|_| {
             world.announce(0);
             world.run_for(SECOND / 10);
             world.board(0).cx.roster.is_some()
