@@ -205,7 +205,7 @@ fn cluster(world: &mut World, at: usize) -> ClusterId {
 /// Tries every combination of host and guest. Which cluster has the lower id is random in each
 /// round.
 #[test]
-fn admitting_board_keeps_its_ring_and_its_owner() {
+fn admitting_board_keeps_its_key_its_owner_and_if_confirmed_or_heavier_its_ring() {
     for round in 0..64 {
         let (host, guest) = (Setup::of(round % 8), Setup::of(round / 8));
         let mut world = World::new(2);
@@ -232,8 +232,10 @@ fn admitting_board_keeps_its_ring_and_its_owner() {
         world.converge(&[0, 1], SECOND * 30);
         world.run_for(SECOND * 5);
         let pair = format!("{host:?} lets in {guest:?}");
+        // The guest's key is the longer one, so its ring has more data.
+        let stays = host.is_keyed || !guest.has_items;
         for at in [0, 1] {
-            assert_eq!(cluster(&mut world, at), ours, "{pair}");
+            assert_eq!(cluster(&mut world, at) == ours, stays, "{pair}");
             assert_eq!(
                 world.board(at).keys().keyring().current.kid(),
                 kid,

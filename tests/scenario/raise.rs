@@ -160,13 +160,14 @@ fn new_board_joins_a_raised_ring_without_founding_its_own() {
 
 /// Sites and councils depend on the ring's id. Which id is lower is random in each round.
 #[test]
-fn raised_ring_keeps_its_id_when_a_board_that_ran_alone_joins() {
+fn ring_with_files_keeps_its_id_when_a_board_that_ran_alone_joins() {
     for round in 0..16 {
         let mut world = World::new(2);
         world.partition(&[&[0], &[1]]);
         world.start_all();
         world.run_for(SECOND * 10);
         raise(&mut world, 0).unwrap();
+        crate::file::put(&mut world, 0, "file", (1, 100)).unwrap();
         drop(world.put(1, "brought", "1").unwrap());
         let before = world.overview(0).cluster;
         world.heal();

@@ -349,7 +349,8 @@ fn partition_during_a_join_heals_without_data_loss() {
 #[test]
 fn rings_merge_while_boards_of_both_leave() {
     let mut left = 0;
-    for leave_after_ms in [0, 10, 100, 500] {
+    // A board refuses to leave while its ring imports records, so the last round comes after that.
+    for leave_after_ms in [0, 10, 100, 500, 20_000] {
         let mut world = formed_separately(7, 3);
         for i in 0..20 {
             world.put(i % 3, &format!("a{i}"), "v").unwrap();
@@ -381,7 +382,7 @@ fn rings_merge_while_boards_of_both_leave() {
             }
         }
     }
-    assert!(left > 0, "no board of four times two left");
+    assert!(left > 0, "no board of five times two left");
 }
 
 #[test]
