@@ -23,7 +23,7 @@ use crate::joining_campaign::{run_seeds, seeded_world};
 /// The searches of discovery within which the boards must be one ring with all data.
 const SEARCHES_MAX: usize = 12;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 8] = [3, 282, 583, 629, 1_081, 1_175, 3_072, 3_476];
+const SAVED_SEEDS: [u64; 10] = [3, 282, 583, 629, 1_021, 1_030, 1_081, 1_175, 3_072, 3_476];
 
 /// A way in which boards can be apart from a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -260,8 +260,7 @@ impl House {
             ways.extend((size > 1).then_some(Apart::Revoked));
         }
         let way = match ways[self.rng.random_range(0..ways.len())] {
-            // Two sides of equal size heal like a split.
-            Apart::Removed if size > 2 && self.rng.random() => Apart::RemovedMutually,
+            Apart::Removed if self.rng.random() => Apart::RemovedMutually,
             way => way,
         };
         println!("{:?}: {way:?} from {size} boards", self.world.now);
@@ -293,6 +292,7 @@ impl House {
         // A board that has left with nothing has no reason to yield.
         let stays = match way {
             Apart::Left => !before.files.is_empty(),
+            Apart::RemovedMutually => size > 2,
             _ => is_related || self.world.board(0).keys().is_confirmed() && !has_key,
         };
         self.join(&sides.concat(), has_power_cuts, |world, at| {
@@ -461,8 +461,8 @@ fn expect_buckets(house: &mut House, boards: &[usize], expected: &[(&str, Vec<u6
 
 #[test]
 fn board_that_has_removed_its_ring_and_all_data_takes_nothing_from_home() {
-    for seed in 0..6 {
-        let mut house = House::new(seed, 3, seed % 2 == 0);
+    for (seed, size) in (0..16).map(|it| (it, 2 + it as usize % 2)) {
+        let (mut house, away) = (House::new(seed, size, seed % 4 < 2), size - 1);
         let real = house
             .change(0, Change::PutFile("laptop", "config"))
             .unwrap();
@@ -472,18 +472,27 @@ fn board_that_has_removed_its_ring_and_all_data_takes_nothing_from_home() {
         house.world.run_for(SECOND * 5);
         house.take_apart(Apart::RemovedMutually);
         house.world.run_for(SECOND * 10);
-        house.change(2, Change::RemoveBucket("laptop")).unwrap();
+        house.change(away, Change::RemoveBucket("laptop")).unwrap();
         let other = house
-            .change(2, Change::PutFile("laptop", "config"))
+            .change(away, Change::PutFile("laptop", "config"))
             .unwrap();
         for key in ["key", "strong/a"] {
-            house.world.remove(2, key).unwrap();
+            house.world.remove(away, key).unwrap();
         }
-        let expected = [("laptop", vec![real]), ("laptop-", vec![other])];
-        expect_buckets(&mut house, &[0, 1, 2], &expected);
-        house.world.run_for(SECOND * 10);
-        for (at, key) in [(0, "key"), (2, "key"), (0, "strong/a"), (2, "strong/a")] {
-            assert_eq!(house.world.get(at, key).unwrap(), "\"home\"", "{key}");
+        // The ids decide between sides of equal size.
+        let stays = size > 2 || house.world.nodes[0].id > house.world.nodes[away].id;
+        let [first, second] = if stays { [real, other] } else { [other, real] };
+        let expected = [("laptop", vec![first]), ("laptop-", vec![second])];
+        expect_buckets(&mut house, &crate::all(size), &expected);
+        house.world.run_for(SECOND * 20);
+        for (at, key) in [
+            (0, "key"),
+            (away, "key"),
+            (0, "strong/a"),
+            (away, "strong/a"),
+        ] {
+            let value = house.world.get(at, key);
+            assert_eq!(value.as_deref(), Ok("\"home\""), "{seed} {key}");
         }
     }
 }

@@ -4,8 +4,7 @@
 //! Merging the two rosters would remove every board, and then all would return with their removals.
 //! So the side with more storage members stays the ring. Both sides derive the same entries from
 //! the two rosters. The boards of the other side join it again, and only add (`integrity/import`).
-//!
-//! Sides of equal size heal like a partition (`pair/rescue`).
+//! So nothing is lost if the ids have to decide between sides of equal size.
 
 use super::*;
 use crate::board::context::{DataEvent, Rejoin};
@@ -40,10 +39,11 @@ pub(super) fn resolve(cx: &Context, theirs: &RosterState) -> Option<Resolution> 
     };
     let is_removed = |it: &&Entry| removal(&theirs.entries, it) >= Some(it.generation);
     let has_removed = there.iter().any(|it| removal(&mine, it).is_some());
-    if !has_removed || !here.iter().any(is_removed) || here.len() == there.len() {
+    if !has_removed || !here.iter().any(is_removed) {
         return None;
     }
-    let is_smaller = here.len() < there.len();
+    let size = |side: &[&Entry]| (side.len(), side.iter().map(|it| it.id).max());
+    let is_smaller = size(&here) < size(&there);
     let (larger, smaller, its_roster) = match is_smaller {
         true => (there, here, &mine),
         false => (here, there, &theirs.entries),

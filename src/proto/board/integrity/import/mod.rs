@@ -177,8 +177,16 @@ impl Integrity {
         }
         // The buckets of two clones have nothing to do with each other.
         let origin = (self.ledger.origin.as_ref()).filter(|_| self.ledger.taken_from.is_none());
+        let ring = match origin.map(|it| it.ring) {
+            // Nor have those of two returns to one ring, which must not share their grants.
+            Some(ring) if Some(ring) == cx.ring_id() => {
+                let newest = self.ledger.newest_aside.map_or(0, |it| it.0);
+                RingTag(RingTag::of(own_ring(cx)).0 ^ (newest ^ newest >> 32) as u32)
+            }
+            ring => RingTag::of(ring.unwrap_or_else(|| own_ring(cx))),
+        };
         Some(Source {
-            ring: RingTag::of(origin.map_or_else(|| own_ring(cx), |it| it.ring)),
+            ring,
             name: bucket.to_owned(),
             label: cx.settings.name.to_string(),
             is_claimed: false,

@@ -21,16 +21,9 @@ enum Start {
     CarriesOn,
     Waits,
     RemovesPeer,
-    /// Each board has removed the other.
-    RemovesMutually,
 }
 
-const STARTS: [Start; 4] = [
-    Start::CarriesOn,
-    Start::Waits,
-    Start::RemovesPeer,
-    Start::RemovesMutually,
-];
+const STARTS: [Start; 3] = [Start::CarriesOn, Start::Waits, Start::RemovesPeer];
 
 /// Has board 1 write alone, and after a blackout board 0.
 fn diverged(seed: u64, start: Start, is_guessed: bool, [first, second]: [Write; 2]) -> Home {
@@ -40,9 +33,6 @@ fn diverged(seed: u64, start: Start, is_guessed: bool, [first, second]: [Write; 
     home.wait(10);
     home.world.kill(0);
     home.wait(600);
-    if start == Start::RemovesMutually {
-        forget(&mut home, 1, 0);
-    }
     write(&mut home, 1, first);
     home.put(1, "other", 10).unwrap();
     home.world.kill(1);
@@ -52,7 +42,7 @@ fn diverged(seed: u64, start: Start, is_guessed: bool, [first, second]: [Write; 
     match start {
         Start::CarriesOn => assert!(home.carry_on(0)),
         Start::Waits => {}
-        Start::RemovesPeer | Start::RemovesMutually => forget(&mut home, 0, 1),
+        Start::RemovesPeer => forget(&mut home, 0, 1),
     }
     write(&mut home, 0, second);
     home
@@ -195,7 +185,7 @@ fn power_cut_at_any_step_of_the_comparison_keeps_both_saves() {
         (0, STARTS[0]),
         (1, STARTS[0]),
         (2, STARTS[2]),
-        (3, STARTS[3]),
+        (3, STARTS[2]),
     ] {
         let is_complete = (0..1_000)
             .step_by(if is_long { 1 } else { 7 })
