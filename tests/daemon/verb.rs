@@ -107,6 +107,7 @@ const COMMANDS: &[(&str, Outcome)] = &[
     ),
     ("key export copy.key --data second", Outcome::Prints),
     ("extract second --to saved", Outcome::PrintsOrFails),
+    ("erase --data second --yes --discard", Outcome::Prints),
     ("zre list", Outcome::PrintsOrFails),
     ("relay log", Outcome::PrintsOrFails),
     ("update missing.update", Outcome::PrintsOrFails),
