@@ -23,7 +23,9 @@ use crate::joining_campaign::{run_seeds, seeded_world};
 /// The searches of discovery within which the boards must be one ring with all data.
 const SEARCHES_MAX: usize = 12;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 10] = [3, 282, 583, 629, 1_021, 1_030, 1_081, 1_175, 3_072, 3_476];
+const SAVED_SEEDS: [u64; 11] = [
+    3, 282, 583, 629, 1_021, 1_030, 1_081, 1_175, 3_072, 3_476, 3_574,
+];
 
 /// A way in which boards can be apart from a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -25,6 +25,7 @@ use super::bucket_key::with_label;
 use super::{Evidence, Integrity, Plan, RingTag, Source};
 use crate::board::context::{Context, Notice};
 use roundel_base::call::{Call, CallError, CallId, Consistency, PageRequest, Reply};
+use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
 use roundel_base::object::history::{BucketRecord, Counter, RECORDS};
@@ -157,7 +158,9 @@ impl Naming {
                 } else if keeps_name {
                     return Progress::Named(name, false);
                 } else if self.is_taken {
-                    self.attempt += 1;
+                    // Two boards with one label would otherwise block each other at every number.
+                    let skips = Id::of(format!("{own}/{name}").as_bytes()).as_bytes()[0] & 1;
+                    self.attempt += 1 + u32::from(self.attempt > 1) * u32::from(skips);
                     Step::Checking(0)
                 } else {
                     Step::Granting
