@@ -1,4 +1,4 @@
-//! What a board knows about the boards of its cluster name that are outside its ring.
+//! Reports about boards that use this cluster name but are not members of this ring.
 //!
 //! The layers share these values, but they are not part of the stable interface. They come from
 //! hellos that are not authenticated. `proto/board/outsider` collects them.
@@ -26,9 +26,9 @@ pub struct OtherRing {
     pub ring: ClusterId,
     /// The id of one of its boards.
     pub board: Id,
-    /// That board's name.
+    /// The name of `board`.
     pub name: Name,
-    /// That board's address.
+    /// The address of `board`.
     pub endpoint: SocketAddr,
     /// The step that makes the two rings one.
     pub step: MergeStep,

@@ -4,7 +4,7 @@
 //! Merging the two rosters would remove every board, and then all would return with their removals.
 //! So the side with more storage members stays the ring. Both sides derive the same entries from
 //! the two rosters. The boards of the other side join it again, and only add (`integrity/import`).
-//! So nothing is lost if the ids have to decide between sides of equal size.
+//! Between sides of equal size, the side with the highest board id stays.
 
 use super::*;
 use crate::board::context::{DataEvent, Rejoin};

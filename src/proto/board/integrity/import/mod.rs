@@ -1,5 +1,5 @@
-//! What a board has done outside a ring must take nothing from that ring. For example, the owner
-//! tries a new board with a copy of the bucket `photos`, removes that, and plugs the board in.
+//! A joining board must not remove or replace the ring's files. For example, the owner tries a new
+//! board with a copy of the bucket `photos`, removes that copy, and plugs the board in.
 //!
 //! This module imports the records that a board has written outside its present ring: in another
 //! ring, as a clone, or after its revocation. They are set aside before the board joins, and the
@@ -66,16 +66,16 @@ pub(super) struct Import {
     buckets: BTreeMap<String, Source>,
 }
 
-/// What the ring has under the name of a bucket.
+/// The result of comparing an imported bucket with the ring's bucket of the same name.
 #[derive(Clone, Copy, Debug, Default)]
 struct Evidence {
     /// The ring has this very bucket.
     is_shared: bool,
-    /// One of its records would replace one of the ring's, or be replaced.
+    /// An imported record would replace one of the ring's, or be replaced.
     has_clash: bool,
-    /// It has a file that was written outside the ring.
+    /// The imported bucket has a file that was written outside the ring.
     has_new: bool,
-    /// It has an older file that the ring has removed since.
+    /// The imported bucket has an older file that the ring has removed since.
     has_removed: bool,
 }
 
@@ -178,7 +178,7 @@ impl Integrity {
         // The buckets of two clones have nothing to do with each other.
         let origin = (self.ledger.origin.as_ref()).filter(|_| self.ledger.taken_from.is_none());
         let ring = match origin.map(|it| it.ring) {
-            // Nor have those of two returns to one ring, which must not share their grants.
+            // Each return to the same ring gets its own tag, so that it reuses no earlier grant.
             Some(ring) if Some(ring) == cx.ring_id() => {
                 let newest = self.ledger.newest_aside.map_or(0, |it| it.0);
                 RingTag(RingTag::of(own_ring(cx)).0 ^ (newest ^ newest >> 32) as u32)
