@@ -130,6 +130,7 @@
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
+//! | files: full boards; room and replicas | `proto/board/bucket/overflow`; `base/capacity` |
 //! | files: history, undo | `{base,proto}/object/history`, `service/file/history/` |
 //! | files: transfers; folders and locks | `service/file/`; `proto/object/folder/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |
@@ -156,17 +157,21 @@
 //! # Invariants
 //!
 //! - An acknowledged write is durable. In every replica set of its placement, it is on the disks
-//!   of W replicas, or of fewer with durable hints for replicas that are known to be offline.
+//!   of W replicas, or of fewer with durable hints for replicas that are known to be offline. For
+//!   a block, those sets consist of the boards that have room.
 //! - Any two quorum operations on a key share a replica, even while boards join or leave, unless
 //!   one of them is reported as `degraded`.
 //! - Data counts as durable only after the store has confirmed it. The outcome of a failed commit
 //!   is *indeterminate*, and is never reported as undone.
-//! - Failure detection never changes the roster, and only the roster determines the replicas.
+//! - Failure detection never changes the roster, and only the roster determines the replicas. Only
+//!   a block of a file may overflow from a full replica to the next board.
 //! - A board enters a ring with no record in effect that was written outside it. Such a record
 //!   removes nothing there, and replaces no file.
 //! - Equal rosters give equal placement on every board.
 //! - A board drops an item for which it is not a replica only after every replica has confirmed
-//!   it, or, for an old hint, after a write quorum has.
+//!   it, or, for an old hint, after a write quorum has. It drops a block only after three other
+//!   boards have, or two if it needs the room for records.
+//! - Once repair has ended, a block has three replicas, or one on every board with room.
 //! - A board that doubts its records sets them aside. It deletes one only if a replica has it or a
 //!   newer version, or is a witness of its removal.
 //! - A tombstone is collected only when no board in the roster holds an older version.

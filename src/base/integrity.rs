@@ -13,13 +13,13 @@ use crate::id::Id;
 use crate::item::Key;
 use crate::member::{ClusterId, IncarnationId};
 use crate::object::{Extent, Object};
-use crate::object::{Usage, key};
+use crate::object::{StoreUsage, Usage, key};
 
 /// Meta name of the sync horizons, the position of the scrub, and the state of losses.
 pub const META_INTEGRITY: &str = "integrity";
 /// Meta name of the list of damaged files.
 pub const META_LOST_FILES: &str = "lost_files";
-/// Meta name of an empty marker which records that the owner accepts two replicas for files.
+/// Meta name of the [`FileReplicaChoice`]: empty for two, and the byte 3 for three.
 pub const META_TWO_REPLICAS: &str = "two_replicas";
 /// Meta name of the checkpoints of this store, and of the last one of each other board.
 pub const META_LINEAGE: &str = "lineage";
@@ -31,6 +31,10 @@ pub const COUNTER_FOREIGN_STORE: &str = "previous_store_is_foreign";
 pub const BOARD_FILE: &str = "board";
 /// The counter by which an overview reports the bytes that all boards keep for a recovery.
 pub const COUNTER_KEPT_BYTES: &str = "kept_bytes";
+/// The counter of an overview that is present while the board's commits take seconds.
+pub const COUNTER_DISK_SLOW: &str = "disk_is_slow";
+/// The counter by which an overview reports how often a disk that is wearing out had damage.
+pub const COUNTER_DISK_WORN: &str = "disk_wear_finds";
 
 /// A state that a store has durably reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +69,8 @@ pub struct DiskState {
     pub bytes: u64,
     /// An estimate of the number of items, which is not too low.
     pub items: u64,
+    /// Identifies the file system, so that a move to another disk is noticed.
+    pub file_system: u64,
 }
 
 /// Something that the store noticed without being asked.
@@ -72,6 +78,8 @@ pub struct DiskState {
 pub enum DiskEvent {
     /// A damaged block of a file was dropped, so that repair replaces it.
     BlockDropped,
+    /// The same for a block whose file is gone, which need not be the disk's fault.
+    BlockMissing,
     /// The disk failed a probe, for this reason.
     Failed(String),
 }
@@ -117,7 +125,7 @@ pub enum Finding {
     DiskFailed(String),
     /// The disk refuses puts.
     DiskFull,
-    /// The disk refuses blocks of files.
+    /// The disk refuses blocks of files, and they get fewer replicas than the owner wants.
     DiskFullForFiles,
     /// Part of the store was damaged, and the repair has not ended.
     Repairing,
@@ -133,8 +141,7 @@ pub enum Finding {
     Unverified,
     /// The board of this name was removed without a handoff, which left fewer replicas than before.
     BoardRemoved(String),
-    /// The disk refuses blocks of files, and the owner accepts that they have two replicas. This is
-    /// no problem.
+    /// The disk refuses blocks of files, and enough other boards take them. This is no problem.
     FullAsAccepted,
     /// This many files have a block that no online board has. Needs protocol 8.
     FilesOffline(u64),
@@ -191,7 +198,7 @@ pub enum Action {
     Accept,
     /// Restores the records that are set aside and whose [`shown_name`] has this prefix.
     Restore(String),
-    /// Stores whether the owner accepts two replicas for files while one disk is full.
+    /// Stores whether the owner accepts two replicas for files, or wants three.
     AcceptTwoReplicas(bool),
     /// Stops reporting one kind of past event, and deletes nothing. Needs protocol 8.
     Dismiss(Dismissal),
@@ -242,6 +249,29 @@ impl IncompleteFiles {
     }
 }
 
+/// The replicas that the owner wants for files that do not fit on three boards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FileReplicaChoice {
+    /// Two suffice, and the owner is told once when files get no third.
+    #[default]
+    Unset,
+    /// Two suffice.
+    Two,
+    /// Fewer than three are a problem.
+    Three,
+}
+
+/// The space for files on one storage member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BoardSpace {
+    /// The board's name and short id.
+    pub name: String,
+    /// `None` if the board has not answered.
+    pub usage: Option<StoreUsage>,
+    /// The board takes no blocks.
+    pub is_full: bool,
+}
+
 /// How many replicas the files have. The figures follow from the space that each board uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileReplicas {
@@ -250,8 +280,14 @@ pub struct FileReplicas {
     /// The bytes that have one replica on the boards that answered, those that have two, and so on
     /// up to the number that the ring keeps.
     pub bytes_by_replicas: Vec<u64>,
-    /// The owner has accepted two replicas, and at most one of three or more disks is full.
+    /// The same for the bytes that still fit.
+    pub room_by_replicas: Vec<u64>,
+    /// The ring has three boards or more, two of them have room, and two replicas suffice.
     pub accepts_two: bool,
+    /// The owner's choice, as the answering board knows it.
+    pub choice: FileReplicaChoice,
+    /// The storage members.
+    pub boards: Vec<BoardSpace>,
 }
 
 /// One board's answer in a survey.

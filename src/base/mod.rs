@@ -6,6 +6,7 @@
 pub mod access;
 pub mod activity;
 pub mod call;
+pub mod capacity;
 pub mod cell;
 pub mod code;
 pub mod endpoint;

@@ -62,7 +62,7 @@ pub(crate) struct Args {
     /// Make a board that waits for its ring continue with its own data.
     #[arg(long)]
     resume: bool,
-    /// With 2, accept that files have two replicas while one disk is full; with 3, warn again.
+    /// With 3, it is a problem if only two boards have room for files; with 2, it is none.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(2..=3))]
     file_replicas: Option<u8>,
     #[command(flatten)]

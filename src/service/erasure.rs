@@ -5,6 +5,8 @@
 //!          ╰──it has no ring to hand over to───────────────────╯
 //! ```
 //!
+//! `retire_board` takes only the first step, in the state `retiring`, and returns to `idle`.
+//!
 //! A step that fails leads to `failed`, with nothing erased. The work runs in [`run`], because a
 //! leave can outlast the request. The node deletes the files, or on an SD card image root does.
 
@@ -41,6 +43,7 @@ const SCOPE: &str = "Its files, keys, password, cluster key and identity are del
 enum Stage {
     #[default]
     Idle,
+    Retiring,
     Leaving,
     Erasing,
     Failed(String),
@@ -208,7 +211,10 @@ impl<'a> Erasure<'a> {
         }
         let (may_discard, plan) = (flag(args, "discard")?, self.plan().await?);
         let mut stage = lock(&self.state.stage);
-        if !matches!(*stage, Stage::Leaving | Stage::Erasing) {
+        if *stage == Stage::Retiring {
+            let reason = "this board is leaving its ring; erase it once it has left";
+            return Err(Failure::new(Code::Unavailable, reason));
+        } else if !matches!(*stage, Stage::Leaving | Stage::Erasing) {
             if let Some(reason) = plan.refusal {
                 return Err(Failure::new(Code::Unavailable, reason));
             } else if plan.discards && !may_discard {
@@ -224,6 +230,21 @@ impl<'a> Erasure<'a> {
             self.state.requested.notify_one();
         }
         json(&serde_json::json!({"accepted": true}))
+    }
+
+    /// Answers `retire_board`.
+    pub(crate) async fn retire(self) -> Outcome {
+        let mut stage = lock(&self.state.stage);
+        if matches!(*stage, Stage::Idle | Stage::Failed(_)) {
+            *stage = Stage::Retiring;
+            self.state.requested.notify_one();
+        }
+        json(&serde_json::json!({"accepted": true}))
+    }
+
+    async fn leave(&self) -> Result<(), String> {
+        let left = self.service.board.call(Call::Leave(LeaveMode::Orderly));
+        left.await.map(drop).map_err(|error| error.to_string())
     }
 
     fn machine(&self) -> Option<&dyn Machine> {
@@ -247,8 +268,7 @@ impl<'a> Erasure<'a> {
     /// Takes the board up to the point at which its files may be deleted.
     async fn prepare(&self) -> Result<(), String> {
         if *lock(&self.state.stage) == Stage::Leaving {
-            let left = self.service.board.call(Call::Leave(LeaveMode::Orderly));
-            left.await.map_err(|error| error.to_string())?;
+            self.leave().await?;
             *lock(&self.state.stage) = Stage::Erasing;
         }
         self.service.sleep(STOP_DELAY).await;
@@ -279,6 +299,11 @@ pub async fn run(service: &Service, begin: &(dyn Fn() -> io::Result<()> + Sync))
     let erasure = Erasure::new(service);
     loop {
         erasure.state.requested.notified().await;
+        if *lock(&erasure.state.stage) == Stage::Retiring {
+            let left = erasure.leave().await;
+            *lock(&erasure.state.stage) = left.map_or_else(Stage::Failed, |()| Stage::Idle);
+            continue;
+        }
         let fault = match (erasure.prepare().await, erasure.machine()) {
             (Err(fault), _) => fault,
             (Ok(()), Some(machine)) => erasure.delegate(machine).await,

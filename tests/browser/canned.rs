@@ -124,7 +124,7 @@ impl CannedState {
             "_get_erasure" => json!({"node": "07".repeat(32), "name": "attic", "powers_off": true,
                 "plan": {"discards": true, "refusal": null, "warnings": ["Up to 9 MB are lost."]},
                 "progress": {"state": "failed", "fault": "its disk is full"}}),
-            "_erase_board" => json!({"accepted": true}),
+            "_erase_board" | "_retire_board" => json!({"accepted": true}),
             "_blink_machine" | "_restart_machine" | "_shut_down_machine" | "_use_old_store"
             | "_delete_old_store" => json!({"accepted": true}),
             other => panic!("the page asks {other}"),

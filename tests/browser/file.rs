@@ -445,17 +445,19 @@ fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
     exclusive(|| {
         for is_accepted in [false, true] {
             let (mut state, gb) = (CannedState::ring(3), 1_000_000_000_u64);
-            state.files = json!({"raised": true, "bytes": 900 * gb, "room_bytes": 0,
-                "writable_bytes": 3_000 * gb, "limited_by": "attic",
+            state.files = json!({"raised": true, "bytes": 900 * gb, "room_bytes": 2_000 * gb,
+                "writable_bytes": 3_000 * gb, "limited_by": "cellar", "full_boards": ["attic"],
                 "under_replicated_bytes": 850 * gb, "bytes_by_replicas": [0, 850 * gb, 50 * gb],
+                "room_by_replicas": [1_000 * gb, 2_000 * gb, 0],
                 "accepts_two_replicas": is_accepted, "awaited": [], "damaged_buckets": []});
             if !is_accepted {
-                state.alert("disk_full", "attic", "Please give attic more storage.");
+                state.alert("disk_small", "attic", "Please give attic more storage.");
             }
             let (canned, browser) = (CannedBoard::serve(state), Browser::start());
             browser.open(&format!("{}#/data/files", canned.page()));
-            browser.wait_for_text("#space-state", "attic · 3 TB with two replicas");
-            let replicas = "50 GB with three replicas · 850 GB with two replicas";
+            browser.wait_for_text("#space-state", "cellar · 1 TB more with one replica");
+            let replicas =
+                "50 GB with three replicas · 850 GB with two replicas · no room on attic";
             browser.wait_for_text("#space-replicas", replicas);
             let text = browser.text("#space-state");
             assert_eq!(
@@ -466,6 +468,7 @@ fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
             browser.go("overview");
             let text = browser.text("#banner");
             assert_eq!(text.contains("Accept two replicas"), !is_accepted, "{text}");
+            assert_eq!(text.contains("Give attic a disk"), !is_accepted, "{text}");
             browser.assert_console_clean();
         }
     });

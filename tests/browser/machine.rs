@@ -58,6 +58,31 @@ fn each_button_of_a_board_sends_its_request_once_it_is_confirmed() {
 }
 
 #[test]
+fn board_is_retired_after_a_question_and_no_view_probes_a_disk() {
+    exclusive(|| {
+        let canned = CannedBoard::serve(CannedState::ring(2));
+        let browser = Browser::start();
+        browser.open(&canned.page());
+        browser.run(
+            "const send = fetch; window.sent = '';
+             window.fetch = (to, it) => { window.sent += it?.body; return send(to, it); }",
+        );
+        browser.go("boards");
+        browser.wait("the state of the data", "sent.includes('_get_data_state')");
+        browser.click("#retire-board");
+        browser.wait_for_text("#form-title", "Retire a board");
+        browser.click("#form-go");
+        browser.wait_for_text("#sure-texts", "leaves the ring");
+        assert_eq!(browser.run("return sent.includes('_retire_board')"), false);
+        browser.click("#sure-go");
+        browser.wait_for_text("#notice-texts", "stays in the ring: its disk is full");
+        let probes = r#"return /_get_data_state"(?!,"params":\{"cached":true)/.test(sent)"#;
+        assert_eq!(browser.run(probes), false);
+        browser.assert_console_clean();
+    });
+}
+
+#[test]
 fn board_is_erased_only_once_its_name_is_typed_and_a_failure_is_shown() {
     exclusive(|| {
         let canned = CannedBoard::serve(CannedState::ring(2));

@@ -21,6 +21,7 @@ mod log_writes;
 mod matrix;
 mod notification;
 mod notify;
+mod outgrown;
 mod pi;
 mod power;
 mod raise;

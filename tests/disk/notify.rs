@@ -103,8 +103,9 @@ fn full_disk_and_damaged_file_are_reported_once_across_a_restart() {
     in_rings(&[2, 3], |home, card, inbox| {
         let filler = card.path().join("filler");
         namespace::run("fallocate", &["-l", "300M", filler.to_str().unwrap()]);
+        home.cli(1, &["check", "--file-replicas", "3"]);
         home.cli(1, &["status"]);
-        inbox.expect("problem", "no room for more files");
+        inbox.expect("problem", "New files get");
         wait_until_saved(home);
         home.kill_all();
         for at in 0..home.boards.len() {
@@ -121,26 +122,39 @@ fn full_disk_and_damaged_file_are_reported_once_across_a_restart() {
             "{text}"
         );
         fs::remove_file(filler).unwrap();
-        inbox.expect("resolved", "no room for more files");
+        inbox.expect("resolved", "New files get");
         home.upload(0, "private-name", BYTES);
         inbox.expect("resolved", "Parts of 1 file");
     });
 }
 
 #[test]
-fn ring_that_uploads_have_filled_is_reported_by_every_board() {
-    in_rings(&[2], |home, card, inbox| {
+fn loss_of_the_third_replica_is_sent_once_and_is_no_problem() {
+    in_rings(&[3], |home, card, inbox| {
         let filler = card.path().join("filler");
-        let room = home.call(1, "get_file_state", json!({}))["room_bytes"]
+        namespace::run("fallocate", &["-l", "300M", filler.to_str().unwrap()]);
+        inbox.expect("problem", "You need not do anything");
+        home.cli(1, &["status"]);
+        assert_eq!(home.call(1, "get_health", json!({}))["problems"], json!([]));
+        fs::remove_file(filler).unwrap();
+        inbox.expect_silence(Duration::from_secs(10));
+    });
+}
+
+#[test]
+fn ring_that_uploads_have_filled_is_reported() {
+    in_rings(&[1], |home, card, inbox| {
+        let filler = card.path().join("filler");
+        let room = home.call(0, "get_file_state", json!({}))["room_bytes"]
             .as_u64()
             .unwrap();
         let length = (room - 45_000_000).to_string();
         namespace::run("fallocate", &["-l", &length, filler.to_str().unwrap()]);
-        home.upload(1, "first", 25_000_000);
+        home.upload(0, "first", 25_000_000);
         inbox.expect("problem", "The ring is nearly full");
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(25_000_000).unwrap();
-        let (_, text) = home.cli(1, &["cp", file.path().to_str().unwrap(), "ring:album/b"]);
+        let (_, text) = home.cli(0, &["cp", file.path().to_str().unwrap(), "ring:album/b"]);
         assert!(text.contains("no room"), "{text}");
         inbox.expect("problem", "/presentation#/overview/ring_full");
         home.wait_for_status(0, "refuses uploads");

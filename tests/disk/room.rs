@@ -60,13 +60,9 @@ fn full_board_that_is_left_alone_names_its_missing_files_and_the_offline_board_f
         );
         fill(&ring.cards[1]);
         ring.restart(&[1]);
-        wait_for_status(
-            &ring.boards[1],
-            &["has no room for more files, so uploads fail or lack a replica. Remove files"],
-        );
+        wait_for_status(&ring.boards[1], &["New files get only one replica"]);
         ring.crash(&[0]);
-        let blocked = "lack a replica. Removing files frees no space until this is solved: board-0";
-        wait_for_status(&ring.boards[1], &[blocked, "Backups have stopped"]);
+        wait_for_status(&ring.boards[1], &["Backups have stopped"]);
         let (_, text) = run_cli(&ring.boards[1], &["nodes", "--carry-on", "--yes"]);
         assert!(text.contains("has all of 1 file."), "{text}");
         let film = ring.cards[1].path().join("film");
@@ -110,30 +106,22 @@ fn small_card_joins_two_large_disks_and_catches_up_once_it_has_room() {
                 json!({"key": "lamp", "value": 1, "consistency": "all"}),
             )
             .unwrap();
-        let figures = [
-            "free with two replicas",
-            "MiB with two replicas; the disk of board-2",
-        ];
+        let figures = "MiB with two replicas; no room on board-2";
         for board in &ring.boards {
-            wait_for_status(board, &figures);
-            wait_for_status(
-                board,
-                &["Replicated no", "--file-replicas 2", "Safe to unplug yes"],
-            );
+            let healthy = ["files on at least 2", "Safe to unplug yes", "Problems none"];
+            wait_for_status(board, &[&healthy[..], &[figures]].concat());
         }
-        wait_for_status(&ring.boards[0], &["uploads stop without it"]);
-        assert!(!run_cli(small, &["status"]).1.contains("uploads stop"));
         model.check(small.client(), "0", "through the small board");
         assert_eq!(
             run_cli(small, &["check", "--file-replicas", "1"]).0,
             Some(2)
         );
         assert_eq!(
-            run_cli(small, &["check", "--file-replicas", "2"]).0,
+            run_cli(small, &["check", "--file-replicas", "3"]).0,
             Some(0)
         );
         for board in &ring.boards {
-            wait_for_status(board, &["files on at least 2", "Problems none", figures[1]]);
+            wait_for_status(board, &["Replicated no", "--file-replicas 2", figures]);
         }
 
         fs::remove_file(ballast).unwrap();
@@ -169,7 +157,7 @@ fn disk_without_inodes_refuses_files_but_not_keys() {
         board
             .call("put", json!({"key": "lamp", "value": 1}))
             .unwrap();
-        wait_for_status(&board, &["no room for more files"]);
+        wait_for_status(&board, &["The ring is full"]);
     });
 }
 

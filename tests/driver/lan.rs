@@ -106,6 +106,8 @@ pub struct World {
     pub opened: usize,
     pub grace_time: Duration,
     pub ring_mode: RingMode,
+    /// For each block that a board has dropped: that board, and the number of others that had it.
+    pub block_drops: Vec<(usize, usize)>,
     /// Number of batches whose commit has finished, including refused ones.
     pub commits: usize,
     /// Time for which a tombstone must have been confirmed before it is collected.
@@ -171,6 +173,7 @@ impl World {
             opened: 0,
             grace_time: limit::GRACE_TIME,
             ring_mode: RingMode::Full,
+            block_drops: Vec::new(),
             commits: 0,
             tombstone_age: limit::TOMBSTONE_AGE,
             refuses_alone: false,
@@ -510,6 +513,9 @@ impl World {
             ..
         } = packet;
         let now = self.clock_of(to);
+        if let Delivery::Store(_, batch) = &delivery {
+            self.note_block_drops(to, batch);
+        }
         let node = &mut self.nodes[to];
         let is_refused = matches!(&delivery, Delivery::Store(_, batch) if node.refuses(batch));
         let Some(process) = node

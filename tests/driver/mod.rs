@@ -24,5 +24,5 @@ pub mod task;
 pub use self::fault::Captured;
 pub use self::lan::World;
 #[allow(unused_imports, reason = "only the scenarios add boards later")]
-pub use self::node::Node;
+pub use self::node::{Node, SMALL_BLOCK_BYTES};
 pub use self::storage::MemoryStore;

@@ -24,6 +24,9 @@ use super::lan::{End, Stream, World};
 use super::process::{CLUSTER, Process, settings};
 use super::storage::MemoryStore;
 
+/// The size of the blocks that [`Node::blocks_max`] counts, in surveys of the usage.
+pub const SMALL_BLOCK_BYTES: usize = 9_000;
+
 pub struct Node {
     pub pkcs8: Vec<u8>,
     pub id: Id,
@@ -193,6 +196,9 @@ impl Node {
         };
         if let (Loaded::Usage(usage), Some(bytes)) = (&mut loaded, self.capacity_bytes) {
             usage.room_bytes = bytes.saturating_sub(usage.bytes);
+        } else if let (Loaded::Usage(usage), true) = (&mut loaded, self.blocks_max != usize::MAX) {
+            let blocks = self.blocks_max.saturating_sub(self.block_count());
+            usage.room_bytes = (blocks * SMALL_BLOCK_BYTES) as u64;
         }
         self.values_read += MemoryStore::value_bytes(&loaded);
         (Ok(loaded), has_dropped)
@@ -212,6 +218,19 @@ pub(super) fn id_of(pkcs8: &[u8]) -> Id {
 }
 
 impl World {
+    pub(super) fn note_block_drops(&mut self, at: usize, batch: &Batch) {
+        for change in &batch.changes {
+            if let Change::Drop { key, .. } = change
+                && is_block(key)
+                && self.nodes[at].storage.items.contains_key(key)
+            {
+                let nodes = self.nodes.iter();
+                let holders = nodes.filter(|it| it.storage.items.contains_key(key));
+                self.block_drops.push((at, holders.count() - 1));
+            }
+        }
+    }
+
     /// Starts a node's process, opens its store and announces it.
     pub fn start(&mut self, index: usize) {
         let now = self.clock_of(index);

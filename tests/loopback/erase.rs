@@ -98,6 +98,24 @@ fn member_hands_its_data_over_and_stays_away_once_it_is_erased() {
 }
 
 #[test]
+fn retired_board_leaves_and_keeps_its_data_and_the_last_one_stays() {
+    let ring = Ring::unconfigured("retire", 2);
+    let key = upload(&ring);
+    let progress = |at| ring.call(at, "get_erasure", json!({}))["progress"].take();
+    ring.call(1, "retire_board", json!({}));
+    until_true("the board has left", DEADLINE, || {
+        progress(1)["state"] == "idle" && ring.call(0, "get_node_state", json!({}))["members"] == 1
+    });
+    assert!(ring.data(1).join("store/large").exists());
+    let photo = send(&ring.boards[0], &key, "GET", "/photos/a", "");
+    assert_eq!(photo.body.len(), 2_500_000);
+    ring.call(0, "retire_board", json!({}));
+    until_true("the last board refuses", DEADLINE, || {
+        progress(0)["state"] == "failed"
+    });
+}
+
+#[test]
 fn board_that_has_left_is_erased_without_loss_unless_it_left_at_once() {
     let ring = Ring::with_key("erase-left");
     upload(&ring);

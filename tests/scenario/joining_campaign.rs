@@ -54,10 +54,15 @@ struct Home {
 
 /// Returns boards without a key file, whose identities and random choices follow from the seed.
 pub fn seeded_world(seed: u64) -> (World, Rng) {
+    seeded_world_of(seed, BOARDS)
+}
+
+/// The same, with this many boards.
+pub fn seeded_world_of(seed: u64, boards: usize) -> (World, Rng) {
     let lines = include_str!("../sim/identity.txt").lines().cycle();
-    let lines = lines.skip(seed as usize % 48).take(BOARDS + STEPS);
+    let lines = lines.skip(seed as usize % 48).take(boards + STEPS);
     let mut keys = Vec::from_iter(lines.map(|it| hex::decode::<138>(it).unwrap().to_vec()));
-    let spare_identities = keys.split_off(BOARDS);
+    let spare_identities = keys.split_off(boards);
     let mut world = World::with_keys(&keys);
     (world.key, world.spare_identities) = (None, spare_identities);
     let mut rng = seeded([9; 32], seed);

@@ -1,19 +1,18 @@
 //! Rings with unequal disks: a board without room for files, and the blocks that it should hold.
 
-use std::collections::BTreeSet;
-
 use roundel_base::call::{Call, HealthProblem, LeaveMode, Risk};
-use roundel_base::integrity::{Action, FileReplicas, Finding};
+use roundel_base::integrity::{Action, COUNTER_DISK_WORN, FileReplicas, Finding};
 use roundel_base::internal::InternalCall;
 use roundel_base::item::Key;
 use roundel_base::object::key::is_block;
-use roundel_base::rng::{RngExt, seeded};
+use roundel_proto::object::ObjectError;
 
 use crate::driver::World;
-use crate::file::{blocks, get, put, run};
+use crate::file::{blocks, get, list, put, run};
+use crate::outgrown::Shelf;
 use crate::{SECOND, all, formed, problems};
 
-const FILE_BYTES: usize = 9_000;
+const FILE_BYTES: usize = crate::driver::SMALL_BLOCK_BYTES;
 /// The types of the frames of replica writes and of offers.
 const WRITE_AND_OFFER: [u8; 2] = [0x15, 0x19];
 
@@ -79,7 +78,7 @@ fn small_board_joins_keeps_the_records_stays_quiet_and_catches_up_with_room() {
     assert_quiet(&mut world);
     assert_eq!(world.overview(2).strong.voters.len(), 3);
     for board in 0..3 {
-        assert_eq!(full_disks(&mut world, board), 1);
+        assert_eq!(problems(&mut world, board), []);
         assert_eq!(world.overview(board).health.risk, None);
         assert_eq!(get(&mut world, board, "24"), Ok(24));
     }
@@ -103,29 +102,99 @@ fn small_board_joins_keeps_the_records_stays_quiet_and_catches_up_with_room() {
 }
 
 #[test]
-fn acceptance_of_two_replicas_survives_a_restart_and_ends_with_a_second_full_disk() {
+fn wish_for_three_replicas_survives_a_restart_and_one_replica_is_always_a_problem() {
     let mut world = with_small_disk();
-    accept_two(&mut world, true);
+    accept_two(&mut world, false);
     world.kill(2);
     world.start(2);
     assert_quiet(&mut world);
     for board in 0..3 {
-        assert_eq!(problems(&mut world, board), []);
-        assert!(replicas(&mut world, board).accepts_two);
+        assert_eq!(full_disks(&mut world, board), 1);
+        assert!(!replicas(&mut world, board).accepts_two);
     }
-    accept_two(&mut world, false);
-    assert_eq!(full_disks(&mut world, 1), 1);
     accept_two(&mut world, true);
+    assert_eq!(problems(&mut world, 1), []);
+    assert!(replicas(&mut world, 1).accepts_two);
 
     world.nodes[1].blocks_max = 20;
-    put(&mut world, 0, "too much", (99, FILE_BYTES)).unwrap_err();
+    upload(&mut world, 1, 20..22);
     world.run_for(SECOND * 5);
+    assert_eq!(blocks(&world), [22, 20, 5]);
     assert_eq!(full_disks(&mut world, 0), 2);
     assert!(!replicas(&mut world, 0).accepts_two);
     assert!(matches!(
         world.overview(0).health.risk,
         Some(Risk::Unwritable(_))
     ));
+    assert_eq!(world.overview(1).health.risk, None);
+}
+
+#[test]
+fn owner_who_forbids_lone_writes_gets_no_file_with_one_replica() {
+    let mut world = World::new(2);
+    (world.refuses_alone, world.nodes[1].blocks_max) = (true, 2);
+    world.start_all();
+    world.converge(&all(2), SECOND * 4);
+    upload(&mut world, 0, 0..2);
+    let refused = put(&mut world, 0, "third", (2, FILE_BYTES));
+    assert!(matches!(refused, Err(ObjectError::Full(_))), "{refused:?}");
+}
+
+#[test]
+fn uploads_go_on_beside_a_card_when_the_disk_of_another_board_fails() {
+    let mut world = with_small_disk();
+    world.nodes[1].is_disk_dead = true;
+    world.put(0, "lamp", "1").unwrap();
+    upload(&mut world, 2, 20..23);
+    assert_eq!(blocks(&world), [23, 20, 5]);
+}
+
+#[test]
+fn card_without_room_for_records_lets_the_other_board_of_two_go_on() {
+    let mut shelf = Shelf::new(0, &[100, 2]);
+    shelf.fill(4);
+    shelf.settle();
+    shelf.world.nodes[1].full = true;
+    shelf.world.run_for(SECOND * 5);
+    shelf.fill(4);
+    assert_eq!(list(&mut shelf.world, 1, ("", ""), 100).unwrap().len(), 8);
+    shelf.world.nodes[1].full = false;
+    shelf.world.run_for(SECOND * 20);
+    assert_eq!(shelf.world.overview(1).health.risk, None);
+}
+
+#[test]
+fn blocks_that_an_earlier_release_left_with_two_replicas_get_their_third() {
+    let mut shelf = Shelf::new(0, &[100, 100, 100, 3]);
+    shelf.fill(20);
+    shelf.settle();
+    let lacking = Vec::from_iter(shelf.holders().into_iter().filter(|it| !it.1.contains(&3)));
+    (0..4).for_each(|board| shelf.world.kill(board));
+    for (index, (block, _)) in lacking.iter().enumerate() {
+        shelf.world.nodes[index % 3].storage.items.remove(block);
+    }
+    (0..4).for_each(|board| shelf.world.start(board));
+    shelf.settle();
+    assert!(shelf.holders().values().all(|it| it.len() == 3));
+    assert_quiet(&mut shelf.world);
+}
+
+#[test]
+fn damaged_block_that_has_overflowed_is_replaced() {
+    let mut shelf = Shelf::new(0, &[100, 100, 100, 1]);
+    shelf.fill(12);
+    shelf.settle();
+    for board in 0..3 {
+        let storage = &mut shelf.world.nodes[board].storage;
+        let blocks = Vec::from_iter(storage.items.keys().filter(|it| is_block(it)).cloned());
+        storage.bad_blocks.extend(blocks);
+        let scrub = Call::Check(InternalCall::Survey(Action::Scrub));
+        shelf.world.request(0, scrub).unwrap();
+        shelf.settle();
+        assert!(shelf.world.nodes[board].storage.bad_blocks.is_empty());
+        assert_eq!(shelf.holders().len(), 12);
+        assert!(shelf.world.counter(board, COUNTER_DISK_WORN) >= 11);
+    }
 }
 
 #[test]
@@ -197,60 +266,4 @@ fn old_hint_of_a_block_waits_for_its_offline_replica() {
     world.start(0);
     world.run_for(SECOND * 30);
     assert_eq!(blocks(&world)[..3].iter().sum::<usize>(), before + 3 * 20);
-}
-
-fn holders(world: &World, block: &Key) -> BTreeSet<usize> {
-    let has = |board: &usize| world.nodes[*board].storage.items.contains_key(block);
-    (0..world.nodes.len()).filter(has).collect()
-}
-
-/// Boards with disks of random sizes join one large board at random times.
-#[test]
-fn moved_block_is_dropped_only_while_two_other_boards_hold_it() {
-    let mut drops = 0;
-    for seed in 0..8 {
-        let (mut world, mut rng) = (World::new(5), seeded([seed; 32], 0));
-        world.start(0);
-        world.converge(&[0], SECOND * 4);
-        upload(&mut world, 0, 0..30);
-        let keys = world.nodes[0]
-            .storage
-            .items
-            .keys()
-            .filter(|it| is_block(it));
-        let mut held = Vec::from_iter(keys.map(|it| (it.clone(), BTreeSet::from([0]))));
-        for board in 1..5 {
-            world.nodes[board].blocks_max = [0, 4, 12, 30][rng.random_range(0..4)];
-            world.start(board);
-            world.run_for(SECOND / 10);
-            world.announce(board);
-            for _ in 0..rng.random_range(1..400) + 1_000 * (board / 4) {
-                world.run_for(SECOND / 100);
-                for (block, before) in &mut held {
-                    let now = holders(&world, block);
-                    drops += before.difference(&now).count();
-                    assert!(
-                        before.is_subset(&now) || now.len() >= 2,
-                        "seed {seed}: {now:?}"
-                    );
-                    *before = now;
-                }
-            }
-        }
-        world.converge(&all(5), SECOND * 30);
-        for number in 0..30 {
-            assert_eq!(get(&mut world, 4, &number.to_string()), Ok(number));
-        }
-        if seed == 0 {
-            assert_quiet(&mut world);
-        }
-        world.run_for(SECOND * 60);
-        world.nodes.iter_mut().for_each(|it| it.blocks_max = 100);
-        world.run_for(SECOND * 20);
-        for (block, before) in &held {
-            let now = holders(&world, block);
-            assert_eq!(now.len(), 3, "seed {seed}: {before:?}, then {now:?}");
-        }
-    }
-    assert!(drops > 20, "{drops}");
 }

@@ -25,6 +25,7 @@ use crate::zave;
 
 /// Deadline for a reply: the five seconds of an operation, plus slack for driver lag.
 const REPLY_TIME_MAX: Duration = Duration::from_secs(7);
+const SPIN_UP_REPLY_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Checks the invariants that must hold at every moment.
 pub fn check_world(world: &mut World) -> Result<(), String> {
@@ -118,14 +119,18 @@ fn check_placement(world: &mut World) -> Result<(), String> {
 
 /// Every call to a running board is answered in time.
 fn check_reply_times(world: &World) -> Result<(), String> {
-    for node in &world.nodes {
+    for (index, node) in world.nodes.iter().enumerate() {
         let Some(running) = &node.running else {
             continue;
         };
         for operation in running.waiting.values() {
             let operation = &world.model.operations[*operation];
             let since = operation.requested.max(node.paused_until);
-            if world.now.since(since) > REPLY_TIME_MAX {
+            let waited = world.now.since(since);
+            // The first calls after an idle time wait for disks to spin up.
+            let awake_at = running.process.board.disks_awake_at();
+            let may_wait = world.clock_of(index).time < awake_at + REPLY_TIME_MAX;
+            if waited > REPLY_TIME_MAX && !(may_wait && waited <= SPIN_UP_REPLY_TIME_MAX) {
                 return Err(format!("no answer in time to {operation:?}"));
             }
         }

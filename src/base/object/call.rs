@@ -86,11 +86,12 @@ pub struct Usage {
     pub is_raised: bool,
     /// Bytes stored, including those of deleted files that are not freed yet.
     pub bytes: u64,
-    /// Bytes that can still be stored with all their replicas.
+    /// Bytes that can still be stored with two replicas or more. If there are none, as in a ring of
+    /// one, this equals `writable_bytes`.
     pub room_bytes: u64,
-    /// Bytes that can still be stored on a quorum. A larger upload fails.
+    /// Bytes that can still be stored at all. A larger upload fails.
     pub writable_bytes: u64,
-    /// The name of the board with the least room.
+    /// The name of the board whose room determines `room_bytes`.
     pub limited_by: Option<String>,
     /// Bytes that lack a replica.
     pub under_replicated_bytes: u64,

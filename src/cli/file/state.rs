@@ -22,6 +22,8 @@ pub(crate) struct FileState {
     limited_by: Option<String>,
     under_replicated_bytes: u64,
     bytes_by_replicas: Vec<u64>,
+    room_by_replicas: Vec<u64>,
+    full_boards: Vec<String>,
     accepts_two_replicas: bool,
     freeing_waits_for: Vec<String>,
     pub(crate) awaited: Vec<Awaited>,
@@ -118,19 +120,22 @@ impl FileState {
         let limit = limit.map(|name| format!(", limited by {name}"));
         let mut text = format!("{stored} stored, {room} free{}", limit.unwrap_or_default());
         let is_unequal = self.writable_bytes - self.writable_bytes / 10 > self.room_bytes;
-        if is_unequal && self.bytes_by_replicas.len() >= 3 {
-            text += &format!(
-                "; {} free with two replicas",
-                format_bytes(self.writable_bytes)
-            );
+        let more = format_bytes(self.writable_bytes.saturating_sub(self.room_bytes));
+        let is_single = match self.room_by_replicas[..] {
+            [once, _, ..] => once == self.writable_bytes,
+            _ => false,
+        };
+        if is_single && self.room_bytes > 0 {
+            text = format!("{stored} stored, {room} free with one replica");
+        } else if is_unequal && !self.room_by_replicas.is_empty() {
+            text += &format!("; {more} more with one replica");
+        } else if is_unequal {
+            // An older release counts only the room with all replicas as free.
+            text += &format!("; {more} more with fewer replicas");
         }
-        match (
-            self.accepts_two_replicas,
-            self.writable_bytes,
-            self.room_bytes,
-        ) {
-            (true, 0, _) | (false, _, 0) => (Severity::Warning, text),
-            _ => (Severity::Normal, text),
+        match is_single || self.writable_bytes == 0 {
+            true => (Severity::Warning, text),
+            false => (Severity::Normal, text),
         }
     }
 
@@ -145,12 +150,13 @@ impl FileState {
             counts.map(|(bytes, replicas)| format!("{} with {replicas}", format_bytes(*bytes)));
         let mut text = match Vec::from_iter(counts).join(", ") {
             counts if counts.is_empty() => format!("a replica is missing for {lacking}"),
-            counts => format!("a replica is missing for {lacking}: {counts}"),
+            counts if self.lacks_replicas() => {
+                format!("a replica is missing for {lacking}: {counts}")
+            }
+            counts => counts,
         };
-        // Otherwise the replica may be that of an offline board.
-        let is_for_room = self.room_bytes == 0 && self.freeing_waits_for.is_empty();
-        if let Some(name) = self.limited_by.as_deref().filter(|_| is_for_room) {
-            text += &format!("; the disk of {} is too small", escaped(name));
+        if !self.full_boards.is_empty() {
+            text += &format!("; no room on {}", escaped(&self.full_boards.join(", ")));
         }
         text
     }
@@ -186,28 +192,37 @@ mod tests {
         assert!(FileState::parse(None).omission().is_none());
     }
 
+    fn describe(state: serde_json::Value) -> Vec<(Severity, String)> {
+        let state: FileState = serde_json::from_value(state).unwrap();
+        state.describe()
+    }
+
     #[test]
-    fn small_disk_is_a_warning_until_two_replicas_are_accepted() {
-        let describe = |accepts: bool, single: u64| {
-            let state = json!({"bytes": 5120, "room_bytes": 0, "writable_bytes": 9216,
-                "limited_by": "shed", "under_replicated_bytes": 4096,
-                "bytes_by_replicas": [single, 4096 - single, 1024],
-                "accepts_two_replicas": accepts});
-            serde_json::from_value::<FileState>(state)
-                .unwrap()
-                .describe()
+    fn card_beside_two_disks_is_a_warning_only_if_the_owner_wants_three_replicas() {
+        let lines = |accepts: bool| {
+            describe(
+                json!({"bytes": 5120, "room_bytes": 9216, "writable_bytes": 20480,
+                "limited_by": "attic", "under_replicated_bytes": 4096, "full_boards": ["shed"],
+                "bytes_by_replicas": [0, 4096, 1024], "room_by_replicas": [11264, 9216, 0],
+                "accepts_two_replicas": accepts}),
+            )
         };
-        let room = "5.0 KiB stored, 0 B free, limited by shed; 9.0 KiB free with two replicas";
-        let replicas = "a replica is missing for 4.0 KiB: 1.0 KiB with three replicas, 4.0 KiB \
-                        with two replicas; the disk of shed is too small";
-        for (accepts, severity) in [(false, Severity::Warning), (true, Severity::Normal)] {
-            assert_eq!(
-                describe(accepts, 0),
-                [room, replicas].map(|it| (severity, it.to_owned()))
-            );
-        }
-        let (severity, text) = describe(true, 1024).remove(1);
-        assert!(severity == Severity::Warning && text.contains("1.0 KiB with one replica"));
+        let room = "5.0 KiB stored, 9.0 KiB free, limited by attic; 11.0 KiB more with one replica";
+        let replicas = "1.0 KiB with three replicas, 4.0 KiB with two replicas; no room on shed";
+        assert_eq!(
+            lines(true),
+            [room, replicas].map(|it| (Severity::Normal, it.to_owned()))
+        );
+        let missing = format!("a replica is missing for 4.0 KiB: {replicas}");
+        assert_eq!(lines(false)[1], (Severity::Warning, missing));
+    }
+
+    #[test]
+    fn room_on_one_board_of_two_is_free_with_one_replica() {
+        let state = json!({"bytes": 5120, "room_bytes": 9216, "writable_bytes": 9216,
+            "limited_by": "attic", "room_by_replicas": [9216, 0]});
+        let text = "5.0 KiB stored, 9.0 KiB free with one replica".to_owned();
+        assert_eq!(describe(state), [(Severity::Warning, text)]);
     }
 
     #[test]

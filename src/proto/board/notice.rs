@@ -97,6 +97,11 @@ impl Board {
             }
             Notice::Data(event) => self.handle_data_event(event),
             Notice::Compare(id) => self.repair.compare_soon(&mut self.cx, id),
+            // The board lacks blocks until its peer has sent everything again.
+            Notice::HasRoom(id) if id == self.cx.me => {
+                self.pair.start_waiting(&mut self.cx);
+                self.pair.advance(&mut self.cx);
+            }
             Notice::HasRoom(id) => self.repair.resync(&mut self.cx, id),
             Notice::Resync(id) => {
                 self.repair.resync(&mut self.cx, id);

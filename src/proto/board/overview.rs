@@ -16,6 +16,12 @@ impl Board {
         self.strong.replica()
     }
 
+    /// Returns the time until which calls wait for disks that may have been asleep.
+    #[doc(hidden)]
+    pub fn disks_awake_at(&self) -> roundel_base::time::Time {
+        self.cx.spin_up.awake_at()
+    }
+
     /// Returns the address that this board announces.
     pub fn endpoint(&self) -> roundel_base::endpoint::SocketAddr {
         self.cx.settings.endpoint
@@ -52,6 +58,7 @@ impl Board {
         counters.extend(self.integrity.repository_counter());
         counters.extend(self.integrity.kept_counter(&self.cx));
         counters.extend(self.integrity.takeover_counter(&self.cx));
+        counters.extend(self.integrity.disk_counters());
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,

@@ -108,6 +108,12 @@ impl Board {
             | StorePurpose::PeerWrite { accepted, .. } => Some(accepted),
             _ => None,
         };
+        if result.is_ok() {
+            self.integrity.note_commit(&self.cx);
+            if write.is_some() {
+                self.cx.spin_up.note_write(now.time);
+            }
+        }
         if let Err(error) = &result {
             if !error.is_clean() {
                 self.pair.start_waiting(&mut self.cx);

@@ -44,6 +44,7 @@ impl Board {
         let cx = &mut self.cx;
         let has_resigned = cx.pair.state == PairState::Mandated(MandateCause::Resigned);
         if let (Some(survivor), Some(lone)) = (cx.mandated_survivor(), cx.pair.lone)
+            && !cx.pair.is_absent_full
             && (!is_strict || (has_resigned && survivor == cx.me))
         {
             let voters = self.strong.voters_view(cx);

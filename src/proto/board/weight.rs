@@ -163,7 +163,14 @@ impl Board {
         let departed = &mut self.weights.departed;
         departed.insert((peer, ring));
         departed.retain(|it| it.1 == ring && self.cx.standing_of(&it.0) == Some(Standing::Member));
-        if self.cx.is_partial() || !self.cx.is_linked(&peer) || !self.represents_ring() {
+        if self.cx.is_leaving() {
+            // It could not yield, and would keep drawing boards into a ring that the others have
+            // left. Those boards take over nothing, so its leave ends.
+            if !departed.is_empty() {
+                self.cx.expire_leave();
+            }
+            return;
+        } else if self.cx.is_partial() || !self.cx.is_linked(&peer) || !self.represents_ring() {
             return;
         }
         if !self.cx.has_reached(&peer) {

@@ -9,6 +9,9 @@
 //! While boards join or leave there is an old and a new placement, and an operation needs a quorum
 //! in **both** ([`View`]). A joiner becomes a member only after it has received its items
 //! (`proto/board/repair`), so any two operations share a replica.
+//!
+//! A block of a file never changes and needs no quorum, so it may *overflow*: if a replica has no
+//! room for it, the next board clockwise stores it instead ([`View::overflow`]).
 
 mod circle;
 
@@ -313,6 +316,34 @@ impl View {
             .take(near)
             .filter(|id| !replicas.contains(id))
             .collect()
+    }
+
+    /// Returns the boards that store a block in place of replicas without room, in order. There are
+    /// none in mode `partial`, where a reader would not know them.
+    pub(crate) fn overflow(&self, point: &Id) -> impl Iterator<Item = Id> {
+        let circle = self.new.as_ref().unwrap_or(&self.old);
+        self.block_walk(circle, point).skip(self.copies)
+    }
+
+    /// Like [`View::copy_sets`] for a block, which only a board that `has_room` can store. A
+    /// set is smaller if there are few of them, and is left out if there is none.
+    pub(crate) fn block_sets(&self, point: &Id, has_room: impl Fn(&Id) -> bool) -> CopySets {
+        let set = |circle| {
+            let boards = self.block_walk(circle, point).filter(&has_room);
+            Vec::from_iter(boards.take(self.copies))
+        };
+        let mut sets = Vec::from_iter([&self.old].into_iter().chain(&self.new).map(|it| set(it)));
+        sets.retain(|it| !it.is_empty());
+        sets.dedup();
+        CopySets { sets }
+    }
+
+    fn block_walk(&self, circle: &Circle, point: &Id) -> impl Iterator<Item = Id> {
+        let reach = match self.ranks {
+            None => usize::MAX,
+            Some(_) => self.copies,
+        };
+        circle.walk(point).take(reach)
     }
 
     /// Returns whether the old boards in `answered` form a read quorum for every range.

@@ -6,7 +6,8 @@
 //! dropped block may be stored again at once, so a file stays while a record or a pending commit
 //! refers to it. Only this thread changes the files, so no lock is needed.
 //!
-//! Each of the three steps costs a commit of the file system, so several blocks take them together.
+//! Each of the three steps costs a commit of the file system, so several blocks take them together
+//! (`block_group`).
 //!
 //! `syncfs` is not used: it waits for the files of other programs, and does nothing on some file
 //! systems.
@@ -18,18 +19,18 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::sync::mpsc::UnboundedSender;
 
 use roundel_base::integrity::{DiskEvent, Probe};
 use roundel_base::item::Key;
-use roundel_base::limit;
-use roundel_base::object::{BLOCK_BYTES, key};
+use roundel_base::object::key;
 use roundel_base::store::{Batch, Change, StoreError, StoreId};
 use roundel_base::sync::lock;
 use roundel_base::version::Version;
 
+use super::block_group::Grouping;
 use super::space::{FreeSpaceLevels, Kind, Space};
 use super::sweep::{Inventory, Sweep};
 use super::{Shared, StoreReply, THREAD_STACK_BYTES, group, large};
@@ -38,11 +39,6 @@ use super::{Shared, StoreReply, THREAD_STACK_BYTES, group, large};
 pub(super) const INTERNAL: StoreId = StoreId(u64::MAX);
 /// The same for blocks that it moves in or out, which is no sign of damage.
 pub(super) const MOVED: StoreId = StoreId(u64::MAX - 1);
-/// Batches whose files share their syncs.
-const GROUP_BATCHES_MAX: usize = 16;
-/// A group waits this long for each further block of a transfer. A block takes 9 ms to reach two
-/// replicas through a gigabit port.
-const BLOCK_WAIT_MAX: Duration = Duration::from_millis(15);
 /// The blocks of an extent that stay in the page cache after their write: enough for a photo. A
 /// larger upload reuses a few pages, instead of displacing the program and the database.
 const CACHED_BLOCKS: u32 = 16;
@@ -142,6 +138,7 @@ pub(super) struct BlockWriter {
     commits: mpsc::Sender<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
     sweep: Sweep,
+    grouping: Grouping,
     /// The directories whose names are known to be durable.
     directories: BTreeSet<PathBuf>,
     /// The pending blocks that were found damaged. They lose their records, but keep their files.
@@ -174,6 +171,7 @@ impl BlockWriter {
             commits,
             replies,
             sweep: Sweep::new(),
+            grouping: Grouping::default(),
             directories: BTreeSet::new(),
             damaged: BTreeSet::new(),
         }
@@ -193,11 +191,12 @@ impl BlockWriter {
             };
             let (mut group, mut next) = (Vec::new(), Some(first));
             let mut wait_until = Instant::now();
+            self.grouping.begin();
             while let Some(job) = next {
                 match job {
                     Job::Write(id, batch) => {
                         let files = self.write_files(&batch, group.len());
-                        wait_until = Instant::now() + wait_after(&batch, group.len() + 1);
+                        wait_until = Instant::now() + self.grouping.add(&batch);
                         group.push((id, batch, files));
                     }
                     Job::Committed {
@@ -216,10 +215,12 @@ impl BlockWriter {
                     Job::Start => self.begin_sweep(),
                 }
                 let wait = wait_until.saturating_duration_since(Instant::now());
-                let has_room = group.len() < GROUP_BATCHES_MAX;
+                let has_room = self.grouping.has_room();
                 next = has_room.then(|| queue.recv_timeout(wait).ok()).flatten();
             }
+            let began = Instant::now();
             self.commit_group(group);
+            self.grouping.note_synced(began.elapsed());
         }
     }
 
@@ -333,22 +334,16 @@ impl BlockWriter {
             // The board has dropped the block, and that is durable. A small block has no file.
             let _ = fs::remove_file(large::path(&self.inventory.path, block));
         } else if !was_pending && self.inventory.is_orphan(block) {
-            let _ = self.replies.send(StoreReply::Disk(DiskEvent::BlockDropped));
+            let event = match large::path(&self.inventory.path, block).try_exists() {
+                Ok(false) => DiskEvent::BlockMissing,
+                Ok(true) | Err(_) => DiskEvent::BlockDropped,
+            };
+            let _ = self.replies.send(StoreReply::Disk(event));
             self.inventory
                 .shared
                 .blocks_dropped
                 .fetch_add(1, Ordering::Release);
         }
-    }
-}
-
-/// Returns how long a group of `count` batches that ends with this one waits for another. Only a
-/// full block may have a successor, and its sender is about to wait once half its window is here.
-fn wait_after(batch: &Batch, count: usize) -> Duration {
-    let mut blocks = batch.changes.iter().filter_map(large::merged_by);
-    match blocks.any(|(_, value)| value.len() == BLOCK_BYTES) {
-        true if count < limit::BLOCK_WRITES_MAX / 2 => BLOCK_WAIT_MAX,
-        _ => Duration::ZERO,
     }
 }
 

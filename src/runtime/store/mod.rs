@@ -33,6 +33,7 @@
 //! The store knows nothing about replicas, hints or the ring. Its contract is `base/store.rs`.
 //! Settings and thresholds come from measurements of fjall 3.1 on boards (see `db`, `space`).
 
+mod block_group;
 mod block_writer;
 mod cache;
 mod committed;

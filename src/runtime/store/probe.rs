@@ -41,6 +41,12 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
     fs::metadata(path).map(|it| (it.dev(), it.ino()))
 }
 
+// The width of the id differs between 32- and 64-bit systems.
+#[allow(clippy::useless_conversion)]
+fn file_system(path: &Path) -> u64 {
+    nix::sys::statvfs::statvfs(path).map_or(0, |it| u64::from(it.filesystem_id()))
+}
+
 impl Prober {
     pub fn attach(&self, path: &Path) {
         self.directory
@@ -135,5 +141,6 @@ pub(super) fn disk_state(
         is_full_for_files,
         bytes: status.disk_bytes,
         items: db.as_ref().map_or(0, Db::approximate_items),
+        file_system: file_system(path),
     })
 }

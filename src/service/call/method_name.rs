@@ -39,7 +39,7 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Rotate { without: Some(_) } => "revoke_node",
         Call::SetPrivate(_) => "set_private",
         Call::Overview => "get_node_state",
-        Call::Check(InternalCall::Survey(Action::Probe)) => "get_data_state",
+        Call::Check(InternalCall::Survey(Action::Probe | Action::Report)) => "get_data_state",
         Call::Check(InternalCall::Key(KeyCall::RotateNow)) => "rotate_key",
         Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => "start_new_ring",
         Call::Check(InternalCall::Key(KeyCall::Excluded)) => "get_former_nodes",

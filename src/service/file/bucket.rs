@@ -197,6 +197,7 @@ impl Service {
             _ => self.objects().unfinished_bytes().await,
         };
         self.histories().refresh().await;
+        let full = replicas.boards.iter().filter(|it| it.is_full);
         let boards = usage.freeing_waits_for.iter();
         let names = boards.clone().map(|(_, name)| name.as_str());
         let awaited = boards.map(|(id, name)| json!({"id": id.to_string(), "name": name}));
@@ -210,6 +211,8 @@ impl Service {
             "limited_by": usage.limited_by,
             "under_replicated_bytes": usage.under_replicated_bytes,
             "bytes_by_replicas": replicas.bytes_by_replicas,
+            "room_by_replicas": replicas.room_by_replicas,
+            "full_boards": Value::from_iter(full.map(|it| it.name.as_str())),
             "accepts_two_replicas": replicas.accepts_two,
             "freeing_waits_for": names.collect::<Value>(),
             "awaited": awaited.collect::<Value>(),

@@ -37,6 +37,8 @@ pub enum AlertKind {
     System,
     DiskFailed,
     DiskFull,
+    /// Files lack a replica, or soon will, because a board's disk is too small.
+    DiskSmall,
     /// A board keeps files on its SD card beside a blank disk.
     DiskUnused,
     RoomLow,

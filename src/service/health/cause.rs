@@ -24,7 +24,12 @@ const FREEING: Dependency = Dependency {
     reason: "Removing files frees no space until this is solved",
 };
 const DISK: Dependency = Dependency {
-    effects: FREEING.effects,
+    effects: &[
+        AlertKind::RingFull,
+        AlertKind::RoomLow,
+        AlertKind::DiskFull,
+        AlertKind::DiskSmall,
+    ],
     is_cause: |_, it| it.kind == AlertKind::DiskUnused,
     reason: "More room is at hand",
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Health, HealthProblem, MemberView, Risk};
+use roundel_base::call::{Health, MemberView, Risk};
 use roundel_base::integrity::Finding;
 use roundel_base::limit;
 use roundel_base::member::Standing;
@@ -31,12 +31,11 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
              card or disk."
         ),
         Finding::DiskFullForFiles => format!(
-            "The disk of {board} has no room for more files, so uploads fail or lack a replica. \
-             Remove files, or use a larger disk. If two other boards have room, you can instead \
-             accept two replicas for files with `roundel check --file-replicas 2`."
+            "The disk of {board} has no room for more files, so they lack a replica. Give that \
+             board a larger disk; `roundel status` says which."
         ),
         Finding::FullAsAccepted => {
-            format!("The disk of {board} has no room for more files, so they have two replicas.")
+            format!("The disk of {board} has no room for more files, so the others store them.")
         }
         Finding::Repairing => format!(
             "Part of the store of {board} was damaged and is being resynchronised from the other \
@@ -176,18 +175,8 @@ pub(super) fn replaced(old: &str, new: &str) -> String {
 }
 
 /// Returns "yes", "no" or "unknown": whether the other replicas have all of this board's data. The
-/// reason for any other answer than "yes" is that of the risk or, without one, a full or
-/// missing disk.
+/// reason for any other answer than "yes" is that of the risk or, without one, a missing disk.
 pub(crate) fn replicated(health: &Health, members: &[MemberView]) -> &'static str {
-    let is_full = |problem: &HealthProblem| {
-        matches!(
-            problem,
-            HealthProblem::Data {
-                finding: Finding::DiskFullForFiles,
-                ..
-            }
-        )
-    };
     let has_outage = |it: &MemberView| !it.alive && it.standing.belongs();
     let storing = members
         .iter()
@@ -203,7 +192,6 @@ pub(crate) fn replicated(health: &Health, members: &[MemberView]) -> &'static st
             false => "unknown",
         },
         None if lacks_disk => "no",
-        None if health.troubles.iter().any(is_full) => "unknown",
         None => "yes",
         Some(Risk::Unconfirmed(_) | Risk::Unsettled | Risk::Copying(_)) => "unknown",
         Some(_) => "no",

@@ -14,7 +14,9 @@
 //! | `cause` | problems that another one causes or blocks |
 //! | `network` | a board that keeps dropping out, and a silent router |
 //! | `clock` | no board knows the time |
-//! | `room` | when the room for files is low |
+//! | `room`, `replica` | when the room for files is low, or costs them a replica |
+//! | `purchase` | which disks to buy, and what they gain |
+//! | `disk` | a disk that is slow, or is wearing out |
 //! | `survey` | asks the other boards for their room, and for what they have refused |
 //!
 //! Other features supply their own alerts. A report wakes no disk and sets no timer.
@@ -24,11 +26,14 @@ mod board;
 mod cause;
 mod clock;
 mod data;
+mod disk;
 mod exclusion;
 mod network;
 mod other_ring;
 mod outage;
+mod purchase;
 mod remark;
+mod replica;
 mod report;
 mod room;
 mod summary;
@@ -59,6 +64,7 @@ pub(crate) use data::{describe_finding, outage_remedy, replicated};
 pub(crate) use network::NO_ROUTER_KEY;
 pub use other_ring::COST_OF_JOINING;
 pub(crate) use outage::reassurance;
+pub(crate) use replica::NOTICE;
 pub use report::Report;
 pub(crate) use report::{VERDICTS, problems, room_mib, verdict};
 pub use text::describe_problem;
@@ -174,7 +180,8 @@ impl<'a> Health<'a> {
             .map(|_| data::FOREIGN_STORE.to_owned());
         let network = (self.service.shared.network_problem.get()).and_then(|it| it());
         let texts = env.problem_texts().into_iter();
-        texts.chain(foreign).chain(network).collect()
+        let disk = disk::problems(overview, env.installer.machine().is_some());
+        texts.chain(foreign).chain(network).chain(disk).collect()
     }
 
     fn state(&self) -> MutexGuard<'_, HealthState> {
@@ -200,6 +207,7 @@ impl<'a> Health<'a> {
         service.failover().add_alerts(&mut report);
         network::add_alerts(&mut report, &self.state().arrivals, service.now().time);
         report.alerts.extend(self.clock_alert());
+        replica::add_alerts(&mut report);
         add_room(&mut report, service.histories().room_advice());
         for front_end in service.front_ends().iter() {
             front_end.add_alerts(service, &mut report);

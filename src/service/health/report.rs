@@ -24,6 +24,8 @@ pub struct Report {
     /// The prefixes of the keys whose source has not answered, so that their absence resolves
     /// nothing. One that ends in `$` matches a whole key.
     pub undecided: Vec<String>,
+    /// Events of which the owner is told once. They are no problems.
+    pub(crate) notices: Vec<Alert>,
     pub(super) room: Room,
     /// Another ring is on the LAN, as the owner means it to be.
     pub(super) is_kept_apart: bool,
@@ -35,6 +37,7 @@ impl Report {
         Report {
             alerts: board::alerts(&overview),
             undecided: Vec::new(),
+            notices: Vec::new(),
             overview,
             room,
             is_kept_apart: false,
@@ -76,9 +79,13 @@ impl Report {
     pub(crate) fn replicas(&self) -> usize {
         let (members, cluster) = (self.overview.members.iter(), &self.overview.cluster);
         let online = members.filter(|it| it.alive && it.standing.is_storage_member());
-        online
-            .count()
-            .min(cluster.as_ref().map_or(1, |it| it.copies.into()))
+        let copies = cluster.as_ref().map_or(1, |it| it.copies.into());
+        (online.count().min(copies)).min(self.file_replicas().unwrap_or(copies))
+    }
+
+    /// Returns the fewest replicas that files have on those boards, if some board is full.
+    pub(crate) fn file_replicas(&self) -> Option<usize> {
+        self.room.file_replicas()
     }
 
     /// Returns the reason why a ring without alerts is not known to have all its replicas.
@@ -133,6 +140,9 @@ impl Report {
         let mut result = json!({"verdict": VERDICTS[self.verdict()],
             "problems": problems(&self.overview), "alerts": Value::from_iter(rows),
             "note": self.note(), "room_mib": mib_or_free(self.room.bytes(), &self.overview)});
+        if let Some(replicas) = self.file_replicas() {
+            result["file_replicas"] = replicas.into();
+        }
         if self.is_kept_apart {
             result["kept_apart"] = true.into();
         }

@@ -1,12 +1,15 @@
 //! The one rule for the room for files.
 //!
 //! Room becomes *low* under a tenth, and stays so until over an eighth is free. A ring whose room
-//! is low is *full* once a board has refused an upload.
+//! is low is *full* once a board has refused an upload, or no board has room. The same marks apply
+//! to the room for files with two replicas.
 
+use roundel_base::capacity::with_at_least;
 use roundel_base::id::Id;
 use roundel_base::integrity::FileReplicas;
 
 use super::alert::{Alert, AlertKind, Subject};
+use super::purchase::Disks;
 
 /// Older releases sent this warning for rings with history, under this key.
 pub(super) const LOW_KEY: &str = "history";
@@ -28,6 +31,9 @@ pub(super) struct Room {
     pub(super) is_ample: bool,
     /// Files lack a replica that the owner wants.
     pub(super) lacks_replicas: bool,
+    /// The room for files with two replicas is low.
+    is_short: bool,
+    are_all_online: bool,
 }
 
 impl Room {
@@ -37,21 +43,68 @@ impl Room {
         if usage.is_raised && usage.limited_by.is_none() {
             return;
         }
-        let (left, stored) = (left_bytes(&files), usage.bytes.max(STORED_BYTES_MIN));
+        let (left, stored) = (usage.writable_bytes, usage.bytes.max(STORED_BYTES_MIN));
         self.is_ample = !usage.is_raised || (are_all_online && has_an_eighth(&files));
-        self.is_low = !self.is_ample && (self.is_low || left < stored / 9);
+        // The boards that are left may be full ones, beside an offline board with ample room.
+        let is_known = are_all_online || left > 0;
+        self.is_low = !self.is_ample && (self.is_low || (is_known && left < stored / 9));
         self.is_full &= self.is_low;
+        if are_all_online {
+            let mark = if self.is_short { 7 } else { 9 };
+            self.is_short = with_at_least(&files.room_by_replicas, 2) < stored / mark;
+        }
         let is_steady = (self.files.as_ref()).is_some_and(|it| it.usage.bytes == usage.bytes);
-        let is_accepted = files.accepts_two && files.bytes_by_replicas.first() == Some(&0);
-        let lag_bytes = if is_steady { 0 } else { LAG_BYTES_MAX };
-        self.lacks_replicas = usage.under_replicated_bytes > lag_bytes && !is_accepted;
-        self.files = Some(files);
+        let lacking = match files.accepts_two {
+            true => files.bytes_by_replicas.first().copied().unwrap_or(0),
+            false => usage.under_replicated_bytes,
+        };
+        self.lacks_replicas = lacking > if is_steady { 0 } else { LAG_BYTES_MAX };
+        (self.files, self.are_all_online) = (Some(files), are_all_online);
     }
 
-    /// Returns the room with all replicas, if the ring stores files.
+    /// Records that every board has reported that it is full.
+    pub(super) fn note_no_room(&mut self) {
+        (self.is_low, self.is_full) = (true, true);
+    }
+
+    /// Returns the last survey, if the ring stores files.
+    pub(super) fn files(&self) -> Option<&FileReplicas> {
+        self.files.as_ref().filter(|it| it.usage.is_raised)
+    }
+
+    /// Returns whether the last survey covers every board.
+    pub(super) fn has_all_answers(&self) -> bool {
+        let has_all = |it: &FileReplicas| it.boards.iter().all(|it| it.usage.is_some());
+        self.are_all_online && self.files.as_ref().is_some_and(has_all)
+    }
+
+    /// Returns the room for files, if the ring stores any.
     pub(super) fn bytes(&self) -> Option<u64> {
-        let usage = &self.files.as_ref()?.usage;
-        usage.is_raised.then_some(usage.room_bytes)
+        self.files().map(|it| it.usage.room_bytes)
+    }
+
+    pub(super) fn two_replica_bytes(&self) -> u64 {
+        (self.files()).map_or(0, |it| with_at_least(&it.room_by_replicas, 2))
+    }
+
+    /// Returns whether files are about to lose their second replica, long before uploads stop.
+    pub(super) fn is_second_replica_short(&self) -> bool {
+        self.is_short && self.has_all_answers() && self.files().is_some_and(has_an_eighth)
+    }
+
+    /// Returns the fewest replicas that files have on the online boards, if some board is full.
+    pub(super) fn file_replicas(&self) -> Option<usize> {
+        let files = self.files()?;
+        files.boards.iter().find(|it| it.is_full)?;
+        let online = files.boards.iter().filter(|it| it.usage.is_some());
+        let copies = files.bytes_by_replicas.len();
+        match online.filter(|it| !it.is_full).count() {
+            0 if self.are_all_online => {
+                let mut classes = files.bytes_by_replicas.iter();
+                classes.position(|it| *it > 0).map(|index| index + 1)
+            }
+            with_room => Some(with_room.min(copies)),
+        }
     }
 
     /// Returns whether some files have one replica, in a ring that should have more.
@@ -70,7 +123,7 @@ impl Room {
     pub(super) fn alert(&self, history_advice: Option<&str>) -> Option<Alert> {
         let files = self.files.as_ref().filter(|_| self.is_low)?;
         let (kind, key, fact) = match self.is_full {
-            true if left_bytes(files) >= STORED_BYTES_MIN / 9 => (
+            true if files.usage.writable_bytes >= STORED_BYTES_MIN / 9 => (
                 AlertKind::RingFull,
                 FULL_KEY,
                 "The ring is nearly full, and has refused an upload",
@@ -92,18 +145,17 @@ impl Room {
                 ..Alert::new(kind, Subject::Ring, key.into(), text)
             });
         }
-        let disks = match (files.accepts_two, files.usage.limited_by.as_deref()?) {
-            (true, _) => "each board that has all files".to_owned(),
-            (false, name) => format!("{name}, and in any other board that is as full"),
-        };
+        let purchase = Disks::of(files).map(|it| it.for_more_room());
         let mut text = format!(
-            "{fact}. Only {} MB are left for files. Remove files or old backups, or use a larger \
-             disk in {disks}.",
-            left_bytes(files) / 1_000_000,
+            "{fact}. Only {} MB are left for files. Remove files or old backups, or use larger \
+             disks.",
+            files.usage.writable_bytes / 1_000_000,
         );
+        text.extend(purchase.iter().map(|it| format!(" {it}")));
         text.extend(history_advice.map(|it| format!(" {it}.")));
-        text += " Room comes back about 20 minutes later.";
+        text += " The room of removed files comes back about 20 minutes later.";
         Some(Alert {
+            details: purchase.map(|it| serde_json::json!({"purchase": it})),
             fact_sentences: 2,
             ..Alert::new(kind, Subject::Ring, key.into(), text)
         })
@@ -112,35 +164,49 @@ impl Room {
 
 /// Returns whether over an eighth of the room is free on the boards that have answered.
 fn has_an_eighth(files: &FileReplicas) -> bool {
-    left_bytes(files) > files.usage.bytes.max(STORED_BYTES_MIN) / 7
-}
-
-/// Returns the bytes that can be stored with the replicas that the owner wants.
-fn left_bytes(files: &FileReplicas) -> u64 {
-    let accepted = u64::from(files.accepts_two) * files.usage.writable_bytes;
-    files.usage.room_bytes.max(accepted)
+    files.usage.writable_bytes > files.usage.bytes.max(STORED_BYTES_MIN) / 7
 }
 
 #[cfg(test)]
 mod tests {
+    use roundel_base::capacity::figures;
+    use roundel_base::integrity::BoardSpace;
+    use roundel_base::object::StoreUsage;
+
     use super::*;
 
+    /// Each board is given by its stored and its free GiB, or is offline.
+    fn update(room: &mut Room, boards: &[Option<(u64, u64)>]) {
+        let space = |it: &Option<(u64, u64)>| BoardSpace {
+            name: "attic".into(),
+            usage: it.map(|(stored, free)| StoreUsage {
+                bytes: stored << 30,
+                room_bytes: free << 30,
+            }),
+            is_full: it.is_some_and(|it| it.1 == 0),
+        };
+        let files = figures(boards.iter().map(space).collect(), 3, 1);
+        room.update(files, boards.iter().all(Option::is_some));
+    }
+
     #[test]
-    fn alert_follows_the_room_and_does_not_blame_an_accepted_small_disk() {
-        let (mut room, mut files) = (Room::default(), FileReplicas::default());
-        (files.usage.is_raised, files.usage.limited_by) = (true, Some("attic".into()));
-        (files.usage.bytes, room.is_full) = (1 << 40, true);
-        for (accepts_two, writable_bytes) in [(false, 0), (true, 0), (true, 1 << 30)] {
-            (files.accepts_two, files.usage.writable_bytes) = (accepts_two, writable_bytes);
-            room.update(files.clone(), true);
-            let text = room.alert(None).unwrap().text;
-            assert_eq!(text.contains("attic"), !accepts_two, "{text}");
-            assert_eq!(text.contains("refuses"), writable_bytes == 0, "{text}");
+    fn full_card_is_no_lack_of_room_even_while_the_disk_is_offline() {
+        let mut room = Room::default();
+        for disk in [Some((500, 500)), None] {
+            update(&mut room, &[disk, Some((20, 0))]);
+            assert!(room.alert(None).is_none());
+            assert_eq!(room.file_replicas(), Some(disk.is_some().into()));
         }
-        (files.usage.under_replicated_bytes, files.bytes_by_replicas) = (9, vec![9, 1]);
-        assert!(!room.has_single_replicas());
-        room.update(files, true);
-        assert!(room.has_single_replicas());
+    }
+
+    #[test]
+    fn second_replica_is_short_before_the_smaller_disk_is_full() {
+        let mut room = Room::default();
+        for (free, other_free, is_short) in [(20, 900, false), (9, 900, true), (9, 10, false)] {
+            update(&mut room, &[Some((100, free)), Some((100, other_free))]);
+            assert_eq!(room.is_second_replica_short(), is_short, "{free}");
+        }
+        assert!(room.alert(None).is_some());
     }
 
     #[test]
@@ -153,10 +219,8 @@ mod tests {
             (50, false, true),
             (13, true, false),
         ] {
-            let mut files = FileReplicas::default();
-            (files.usage.is_raised, files.usage.limited_by) = (true, Some("attic".into()));
-            (files.usage.bytes, files.usage.room_bytes) = ((100 - percent) << 30, percent << 30);
-            room.update(files, are_all_online);
+            let board = Some((100 - percent, percent));
+            update(&mut room, &[board, board.filter(|_| are_all_online)]);
             assert_eq!(room.alert(None).is_some(), is_low, "{percent}");
             let is_blamed = room.alert(None).is_some_and(|it| it.text.contains("attic"));
             assert_eq!(is_blamed, is_low && are_all_online, "{percent}");

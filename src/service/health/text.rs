@@ -335,27 +335,9 @@ pub(crate) fn unplug_caveat(overview: &Overview) -> Option<String> {
     let all = Vec::from_iter(
         files
             .into_iter()
-            .chain(room_caveat(overview))
             .chain(voter_caveat(&overview.id, &overview.strong)),
     );
     (!all.is_empty()).then(|| all.join(", and "))
-}
-
-/// Uploads need room on two boards.
-fn room_caveat(overview: &Overview) -> Option<&'static str> {
-    let is_full_peer = |problem: &HealthProblem| {
-        matches!(
-            problem,
-            HealthProblem::Data {
-                board: Some(_),
-                finding: Finding::DiskFullForFiles,
-            }
-        )
-    };
-    let members = overview.members.iter();
-    let storing = members.filter(|member| member.standing.is_storage_member());
-    (storing.count() == 3 && overview.health.troubles.iter().any(is_full_peer))
-        .then_some("uploads stop without it, because another board has no room for files")
 }
 
 fn voter_caveat(board: &Id, strong: &VotersView) -> Option<&'static str> {

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::argument::Args;
+use super::argument::{Args, flag};
 use super::shape::{json, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
 use crate::health::describe_finding;
@@ -26,12 +26,21 @@ pub(super) const METHODS: &[Method] = &[
         aliases: &[],
         reads: true,
         scope: Scope::Read,
-        takes: Takes::Params(&[]),
+        takes: Takes::Params(&[Param::optional(
+            "cached",
+            "true probes nothing, and so wakes no sleeping disk",
+        )]),
         result: "{verified_ms, boards: [{id, name, state, reason?, busy, percent, verified_ms, \
                  damage_found, set_aside, kept, problems}]}",
         doc: "Probes the disk of every board, and reports the progress of its scrub.",
         run: Run::Board {
-            call: |_| Ok(Call::Check(InternalCall::Survey(Action::Probe))),
+            call: |args| {
+                let action = match flag(args, "cached")? {
+                    true => Action::Report,
+                    false => Action::Probe,
+                };
+                Ok(Call::Check(InternalCall::Survey(action)))
+            },
             result,
         },
     },

@@ -16,6 +16,16 @@ pub(super) const METHODS: &[Method] = &[
         run: Run::BY_NAME,
     },
     Method {
+        name: "retire_board",
+        aliases: &[],
+        reads: false,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[]),
+        result: "{accepted}",
+        doc: "Starts an orderly leave, and returns at once. get_erasure has its progress.",
+        run: Run::BY_NAME,
+    },
+    Method {
         name: "erase_board",
         aliases: &[],
         reads: false,

@@ -50,7 +50,7 @@ pub(super) const METHODS: &[Method] = &[
         NotifyMethod::Health,
         &[],
         "{verdict, problems, alerts: [{kind, subject, severity, headline, advice, text, \
-         details?}], note, room_mib, kept_apart?}",
+         details?}], note, room_mib, file_replicas?, kept_apart?}",
         "Gives the verdict (healthy, degraded or needs_you), the problems and the room for files.",
     ),
     method(

@@ -26,8 +26,8 @@ const TYPES: [(&str, &str); 9] = [
     ),
     (
         "boolean",
-        "accept_removals all default degraded discard downgrade dry each exact expired force \
-         history last local loop map_port normal now old on parallel partial paused public \
+        "accept_removals all cached default degraded discard downgrade dry each exact expired \
+         force history last local loop map_port normal now old on parallel partial paused public \
          remove_new removed replace restore resume retry serve stop sweep triggers undo versions \
          warn",
     ),

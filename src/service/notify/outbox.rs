@@ -4,6 +4,8 @@
 //! absent for as long. One that keeps coming back is *flapping*: it opens at once, and closes only
 //! after a quiet hour. No messages are queued. Each attempt describes the difference between the
 //! problems and what the owner was last told, so an outage of the receiver takes no memory.
+//!
+//! A *notice* is sent only when it first opens. It has no reminder and no resolution.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +15,7 @@ use roundel_base::text::details;
 
 use super::format::{Event, Undelivered};
 use super::problem::Problems;
-use crate::health::OUTAGE;
+use crate::health::{NOTICE, OUTAGE};
 
 const REPEAT_S: u64 = 7 * 86_400;
 const QUIET_S: u64 = 3_600;
@@ -172,13 +174,14 @@ impl Outbox {
     }
 
     pub(super) fn has_open_problem(&self) -> bool {
-        self.entries.values().any(|it| it.is_open)
+        (self.entries.iter()).any(|(key, it)| it.is_open && !key.starts_with(NOTICE))
     }
 
     /// Returns what the owner has yet to learn. `ending` may describe the end of a problem.
     pub(super) fn message(&self, now_s: u64, ending: impl Fn(&str) -> Option<String>) -> Message {
         let (mut text, mut covered) = (String::new(), Vec::new());
         let mut entries = Vec::from_iter(&self.entries);
+        entries.retain(|(key, it)| !key.starts_with(NOTICE) || (it.is_open && it.sent_s.is_none()));
         entries.sort_by_key(|it| !it.1.is_open);
         for (key, entry) in entries {
             if let Some(line) = entry.line(now_s, ending(key))
@@ -283,6 +286,20 @@ mod tests {
             "650120 Resolved: a fails.",
         ];
         assert_eq!(messages(state, 0), expected);
+    }
+
+    #[test]
+    fn notice_is_sent_once_and_keeps_no_heartbeat_from_being_sent() {
+        let (mut outbox, mut sent) = (Outbox::default(), Vec::new());
+        for day in 0..30 {
+            let key = (day != 20).then(|| format!("{NOTICE}a"));
+            outbox.observe(day * DAY_S, 0, &problems(key.as_slice()));
+            let message = outbox.message(day * DAY_S, |_| None);
+            outbox.note_delivered(day * DAY_S, &message);
+            sent.extend((!message.text.is_empty()).then_some(day));
+            assert!(!outbox.has_open_problem());
+        }
+        assert_eq!(sent, [0]);
     }
 
     #[test]

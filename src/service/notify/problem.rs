@@ -122,11 +122,12 @@ impl Notifier<'_> {
     /// Returns the problems that this board would send.
     pub(super) fn collect(&self, report: &Report) -> Problems {
         let (overview, mut problems) = (&report.overview, Problems::default());
-        for alert in report.alerts.iter().filter(|it| it.is_sent) {
+        let alerts = report.alerts.iter().chain(&report.notices);
+        for alert in alerts.filter(|it| it.is_sent) {
             let mut members = overview.members.iter();
             let text = match members.find(|it| alert.subject == Subject::Board(name_of(it))) {
                 Some(member) if alert.kind == AlertKind::BoardOffline => {
-                    self.describe_outage(overview, member)
+                    self.describe_outage(report, member)
                 }
                 _ => alert.text_from(overview, |name| self.label(overview, name)),
             };
@@ -144,7 +145,8 @@ impl Notifier<'_> {
         problems
     }
 
-    fn describe_outage(&self, overview: &Overview, member: &MemberView) -> String {
+    fn describe_outage(&self, report: &Report, member: &MemberView) -> String {
+        let overview = &report.overview;
         let stores = overview
             .members
             .iter()
@@ -154,12 +156,13 @@ impl Notifier<'_> {
             .as_ref()
             .map_or(1, |it| usize::from(it.copies));
         let wanted = copies.min(stores.clone().count());
-        let data = if stores.clone().count() > wanted {
+        let data = if stores.clone().count() > wanted || report.file_replicas().is_some() {
             "Some of your data"
         } else {
             "Your data"
         };
         let left = wanted.saturating_sub(stores.filter(|it| !it.alive).count());
+        let left = left.min(report.file_replicas().unwrap_or(left));
         let mut text = self.label(overview, &name_of(member));
         // After a restart, this board does not know when the outage began.
         let has_seen = member.for_time.as_secs() + 10 < overview.uptime.as_secs();

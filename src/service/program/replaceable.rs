@@ -38,6 +38,7 @@ pub(super) const ADDED: &[&str] = &[
     "shut_down_machine",
     "erase_disk",
     "get_erasure",
+    "retire_board",
     "erase_board",
     "use_old_store",
     "delete_old_store",

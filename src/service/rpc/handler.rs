@@ -18,6 +18,7 @@ pub(super) fn start<'a>(
         "get_failover" => Some(Box::pin(async { service.failover().describe().await })),
         "set_failover" => Some(Box::pin(async { service.failover().change(args).await })),
         "get_erasure" => Some(Box::pin(Erasure::new(service).describe())),
+        "retire_board" => Some(Box::pin(Erasure::new(service).retire())),
         "erase_board" => Some(Box::pin(Erasure::new(service).request(args))),
         "keep_apart" => Some(Box::pin(async {
             service.settings().keep_apart(args).await

@@ -16,7 +16,7 @@ const SOURCES: &str = "web/assets";
 /// The JavaScript modules. Each comes after those that it imports.
 const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
     health.js owner.js failover.js erasure.js revocation.js key.js space.js check.js \
-    software.js rollout.js machine.js board.js \
+    retirement.js software.js rollout.js machine.js board.js \
     cards.js image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js \
     bucket.js privacy.js notify.js retention.js access.js object.js restic.js repository.js \
     computer.js computers.js total.js summary.js setup.js listing.js viewer.js job.js transfer.js \

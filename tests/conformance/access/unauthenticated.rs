@@ -70,6 +70,7 @@ async fn unauthenticated_client_never_changes_the_ring() {
     for name in [
         "join_ring",
         "leave_ring",
+        "retire_board",
         "erase_board",
         "remove_node",
         "revoke_node",

@@ -13,6 +13,8 @@ install /dev/stdin sbin/smartctl <<'SMARTCTL'
 #!/bin/sh
 [ "$2" = sat ] || exit 1
 echo "$*" >>/calls
+# Like some adapters, this one always reports that its disk sleeps.
+case $* in *'-n standby'*) echo 'Device is in SLEEP mode, exit(2)' && exit 2 ;; esac
 cat /smart
 grep -q ^Serial /smart || exit 2
 SMARTCTL
@@ -60,6 +62,7 @@ smart_reports_wear_only() {
     [ -z "$(sata B PASSED 20 0)" ]
     sata B PASSED 20 1 | grep unreadable
     sata B PASSED 20 0 | grep unreadable
+    sata F PASSED 0 240 | grep 'many unreadable'
     sata C FAILED! 0 0 | grep assessment
     [ -z "$(nvme D FAILED! 0x02 999)" ]
     nvme D PASSED 0x00 1,000 | grep unreadable
@@ -67,13 +70,12 @@ smart_reports_wear_only() {
 }
 
 smart_is_read_daily_and_wakes_no_disk() {
-    echo 'Device is in SLEEP mode, exit(2)' >smart
+    echo 'Serial Number: A' >smart
     boot 'at 0 1; at 86000 2; at 87000 2'
-    [ "$(grep -c -- '-n standby' calls)" = 1 ]
+    [ "$(wc -l <calls)" = 1 ]
     rm calls
-    echo 'Device is in STANDBY mode, exit(2)' >smart
-    boot 'at 0 1; at 100 2; at 4000 3'
-    [ "$(grep -c -- '-n standby' calls)" = 2 ]
+    boot 'at 0 1; at 100 2; at 87000 3'
+    [ "$(wc -l <calls)" = 2 ]
 }
 
 undervoltage_is_a_problem() {

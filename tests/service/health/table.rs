@@ -76,6 +76,8 @@ pub(super) const ROWS: &[Row] = &[
         overfill().await, enlarge()),
     row!(disk_full, needs_you, ["is full", "Resolved"],
         set_disk(true, false).await, set_disk(false, false).await),
+    row!(disk_small, needs_you, ["gives every file two replicas", "Resolved: New files"],
+        outgrow().await, set_blocks_max(usize::MAX)),
     row!(disk_failed, needs_you, ["has failed", "Resolved"],
         set_disk(false, true).await, set_disk(false, false).await),
     row!(files_damaged, needs_you, ["damaged on every board", "Resolved"],
@@ -245,6 +247,19 @@ async fn overfill() {
     fill().await;
     assert_eq!(settle().await.len(), 1);
     assert_eq!(upload("b", 32 << 20).await, None);
+}
+
+fn set_blocks_max(count: usize) {
+    FIRST.with_ring(|it| {
+        it.nodes[1..]
+            .iter_mut()
+            .for_each(|it| it.blocks_max = count)
+    });
+}
+
+async fn outgrow() {
+    set_blocks_max(0);
+    upload("a", 2 << 20).await.unwrap();
 }
 
 async fn set_disk(is_full: bool, is_dead: bool) {

@@ -21,6 +21,7 @@ mod file;
 mod listing;
 mod mutate;
 mod outcome;
+mod overflow;
 mod replica;
 mod restamp;
 mod scan;
@@ -149,6 +150,8 @@ struct Operation {
     /// The reason for the most recent refusal by a replica.
     refusal: Option<String>,
     deadline: Time,
+    /// Until this time, a replica that does not answer may be waiting for its disk to spin up.
+    disks_awake_at: Time,
     hedged: bool,
     started: Time,
     /// Size of the value of a put, or of the block that is read, in bytes.
@@ -176,6 +179,20 @@ impl Operation {
             deferred_local: None,
             saw_future: false,
         }));
+    }
+
+    /// Postpones the deadline while a client waits for online replicas whose disks may spin up.
+    fn wait_for_disks(&mut self) {
+        let is_waiting = match &self.step {
+            Step::Reading(read) => read.verdict() == read::Verdict::Waiting,
+            Step::Writing(it) => {
+                it.write.verdict() == write::Verdict::Waiting && !it.write.is_complete()
+            }
+            Step::Waiting(_) | Step::Delegated { .. } => false,
+        };
+        if is_waiting && self.call.is_some() {
+            self.deadline = self.deadline.max(self.disks_awake_at);
+        }
     }
 
     fn restore_consistency(&mut self) {
@@ -365,6 +382,7 @@ impl Bucket {
             tombstones: Vec::new(),
             refusal: None,
             deadline: cx.now.time + limit::OPERATION_TIME_MAX + extra_time,
+            disks_awake_at: cx.spin_up.note_request(cx.now.time),
             hedged: false,
             started: cx.now.time,
             bytes,
@@ -439,6 +457,11 @@ impl Bucket {
         );
         // A block is the same wherever it is, so even a board that has resigned may supply it.
         offline.extend(lone.filter(|_| !is_block_read).map(|it| it.absent));
+        let likely = match is_block_read {
+            true => overflow::likely_holders(cx, &key),
+            false => None,
+        };
+        let sets = likely.unwrap_or(sets);
         let mut read = match lone {
             _ if is_block_read => Read::of_immutable(sets.sets, cx.storage_member_ids(), offline),
             Some(it) if consistency == Consistency::One || cx.mandated_survivor().is_some() => {

@@ -4,8 +4,7 @@ use super::*;
 
 impl Bucket {
     pub(super) fn on_operation_timer(&mut self, cx: &mut Context, id: u64) {
-        let running = self.operations.running.get(&id);
-        if running.is_none_or(|operation| cx.now.time >= operation.deadline) {
+        if self.is_timed_out(cx.now.time, id) {
             self.end_timed_out(cx, id);
             return;
         }
@@ -29,7 +28,7 @@ impl Bucket {
             Step::Reading(read) => {
                 let may_stop = !operation.is_block && operation.kind.may_stop_waiting(read);
                 if std::mem::replace(&mut operation.hedged, true) && may_stop {
-                    read.give_up_waiting();
+                    stop_waiting(read, cx.now.time < operation.disks_awake_at);
                 }
                 let more = read.widen();
                 self.send_reads(cx, id, &key, more);
@@ -72,6 +71,15 @@ impl Bucket {
             self.operations.arm(deadline.min(cx.now.time + wait), id);
         }
         self.advance(cx, id);
+    }
+
+    fn is_timed_out(&mut self, now: Time, id: u64) -> bool {
+        self.operations.running.get_mut(&id).is_none_or(|it| {
+            if now >= it.deadline {
+                it.wait_for_disks();
+            }
+            now >= it.deadline
+        })
     }
 
     /// Returns the extended reply deadline while large values are in flight.
@@ -166,8 +174,7 @@ impl Bucket {
                         && !operation.hedged
                         && !writing.write.is_complete() => {}
                 write::Verdict::Done(coverage) => self.acknowledge_write(cx, id, coverage),
-                // The replica with the future timestamp is about to restamp that item.
-                write::Verdict::Failed(_) if writing.saw_future && operation.call.is_some() => {
+                write::Verdict::Failed(_) if may_succeed_later(cx, operation, writing) => {
                     self.schedule_retry(cx, id);
                 }
                 write::Verdict::Failed(coverage) => self.end_write(cx, id, coverage),
@@ -477,6 +484,22 @@ impl Bucket {
             cx.out.answer(call, result);
         }
     }
+}
+
+/// Ends a read without its outstanding replies, unless it needs those of disks that spin up.
+fn stop_waiting(read: &mut Read, may_spin_up: bool) {
+    let mut rest = read.clone();
+    rest.give_up_waiting();
+    if !may_spin_up || !matches!(rest.verdict(), read::Verdict::Unavailable { .. }) {
+        *read = rest;
+    }
+}
+
+/// Returns whether a failed write is tried again. A replica with a future timestamp is about to
+/// restamp that item.
+fn may_succeed_later(cx: &Context, operation: &Operation, writing: &Writing) -> bool {
+    operation.call.is_some()
+        && (writing.saw_future || overflow::may_succeed_elsewhere(cx, operation))
 }
 
 /// Returns whether a get can ask only one board, which has every key and has lost none.

@@ -45,11 +45,15 @@ impl Bucket {
         operation.check_found(found.as_ref().map(|(record, _)| record));
         let is_strict = matches!(operation.kind, OperationKind::StrictWrite(_));
         let consistency = self.write_consistency(cx, id, found.is_some());
-        let Some((sets, mut substitutes)) = self.replica_layout(cx, &key) else {
+        let layout = match overflow::layout(cx, &key) {
+            overflow::Layout::Replicas => self.replica_layout(cx, &key),
+            overflow::Layout::Overflow(sets, substitutes) => Some((sets, substitutes)),
+            overflow::Layout::Undecided => return self.schedule_retry(cx, id),
+        };
+        let Some((sets, mut substitutes)) = layout else {
             return;
         };
-        let full = full_replicas(cx, &key, &sets, consistency);
-        substitutes.retain(|_| !is_strict && full.is_empty());
+        substitutes.retain(|_| !is_strict);
         if !substitutes.is_empty() && may_count_wrong_hints(cx, &sets, consistency) {
             return self.schedule_retry(cx, id);
         }
@@ -74,9 +78,8 @@ impl Bucket {
             .filter(|_| consistency == Consistency::One)
             .map(|it| it.absent);
         let mut targets = write.start(|id| cx.is_online(id) && absent != Some(*id));
-        targets.retain(|target| !full.contains(&target.to));
-        full.iter().for_each(|id| drop(write.failed(id)));
-        if found.is_none() {
+        // A block keeps its slot until its last replica has answered.
+        if found.is_none() && !object::key::is_block(&key) {
             write.defer_one_sync(&mut targets, record.version.stamp.wall_ms() / DEFER_TURN_MS);
         }
         let item = Item { key, record };
@@ -224,25 +227,4 @@ fn may_count_wrong_hints(cx: &Context, sets: &CopySets, consistency: Consistency
     cx.was_split
         && sets.sets.iter().any(lacks_quorum)
         && (cx.offline_storage_peers().iter()).any(|id| may_be_found_soon(cx, id))
-}
-
-/// Returns the replicas that are not sent this block because they have no room. If the others
-/// cannot acknowledge it, all are asked: the report may be outdated, and a refusal has the reason.
-fn full_replicas(cx: &Context, key: &Key, sets: &CopySets, consistency: Consistency) -> Vec<Id> {
-    let full = sets
-        .sets
-        .iter()
-        .flatten()
-        .filter(|id| cx.lacks_room_for(id, key));
-    let mut full: Vec<Id> = full.copied().collect();
-    let has_enough = |set: &Vec<Id>| {
-        let others = set
-            .iter()
-            .filter(|id| cx.is_online(id) && !full.contains(id));
-        others.count() >= crate::replication::needed(set.len(), consistency)
-    };
-    if !full.is_empty() && !sets.sets.iter().all(has_enough) {
-        full.clear();
-    }
-    full
 }

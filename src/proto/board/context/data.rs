@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
+use roundel_base::integrity::FileReplicaChoice;
 use roundel_base::member::{ClusterId, Entry};
 use roundel_base::version::Stamp;
 
@@ -146,8 +147,7 @@ pub(in crate::board) struct DataFlags {
     pub(in crate::board) unwritable: Vec<Id>,
     /// Online boards, including this one, that have reported no room for blocks of files.
     pub(in crate::board) without_room: Vec<Id>,
-    /// The owner has accepted two replicas for files, and the ring can still give them that many.
-    pub(in crate::board) accepts_two_replicas: bool,
+    pub(in crate::board) file_replicas: FileReplicaChoice,
     /// The most items that any board is known to hold, roughly.
     pub(in crate::board) items_max: u64,
 }

@@ -47,6 +47,17 @@ impl Context {
         self.data.without_room.contains(board) && is_block(key)
     }
 
+    /// Returns the storage members that have not reported a lack of room, offline ones included.
+    pub(in crate::board) fn boards_with_room(&self) -> impl Iterator<Item = Id> {
+        self.storage_members()
+            .filter(|id| !self.data.without_room.contains(id))
+    }
+
+    /// Returns whether a block may be acknowledged with one replica, for lack of room elsewhere.
+    pub(in crate::board) fn may_store_once(&self) -> bool {
+        self.settings.writes_alone || self.write_quorum() == 1
+    }
+
     /// Returns whether this board and another one exchange `BlockMessage`s.
     pub(in crate::board) fn has_block_messages(&self, board: &Id) -> bool {
         let lists = |id| self.lists_protocol(id, VERSION_INTEGRITY);

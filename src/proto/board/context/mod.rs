@@ -15,6 +15,7 @@ mod pair;
 mod pending;
 mod record_walk;
 pub(in crate::board) mod rule;
+pub(in crate::board) mod spin_up;
 mod sync_state;
 
 pub(in crate::board) use counter::Counters;
@@ -402,6 +403,9 @@ pub(in crate::board) struct Context {
     pub(in crate::board) is_clock_guessed: bool,
     pub(in crate::board) loads: Pending<LoadId, LoadPurpose>,
     pub(in crate::board) stores: Pending<StoreId, StorePurpose>,
+    /// The time since which `stores` has not been empty.
+    pub(in crate::board) storing_since: Time,
+    pub(in crate::board) spin_up: spin_up::SpinUp,
     pub(in crate::board) pace: Pacer,
     pub(in crate::board) files: extent::FileState,
     pub(in crate::board) data: data::DataFlags,
@@ -462,6 +466,8 @@ impl Context {
             is_clock_guessed: false,
             loads: Pending::new(),
             stores: Pending::new(),
+            storing_since: Time::ZERO,
+            spin_up: spin_up::SpinUp::new(now.time),
             pace: Pacer::default(),
             files: extent::FileState::default(),
             data: data::DataFlags::default(),
@@ -481,6 +487,9 @@ impl Context {
     /// held back until the write is durable by naming the returned id.
     pub(in crate::board) fn store(&mut self, batch: Batch, purpose: StorePurpose) -> StoreId {
         let id = self.out.store(batch);
+        if self.stores.iter().next().is_none() {
+            self.storing_since = self.now.time;
+        }
         self.stores.push(id, purpose);
         id
     }

@@ -112,7 +112,7 @@ pub(in crate::board) enum Notice {
     Data(DataEvent),
     /// Compare replicas with this board now, and repair the differences.
     Compare(Id),
-    /// This board has room again for the blocks that it was not offered.
+    /// The board with this id has room again for the blocks that it was not offered.
     HasRoom(Id),
     /// Send this board everything, by a comparison that begins after this notice.
     Resync(Id),

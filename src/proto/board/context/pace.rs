@@ -14,6 +14,8 @@ use roundel_base::time::Time;
 /// once for this long after each. It is short, so that a sensor does not slow down a backup.
 const SMALL_WRITE_TIME: Duration = Duration::from_millis(50);
 const BLOCK_WRITES_SHARED_MAX: usize = 2;
+/// A client that writes at longer intervals than this may wait for one large group of blocks.
+const IDLE_TIME: Duration = Duration::from_secs(60);
 
 /// Rate limiter for the bytes that a board sends in handoffs.
 #[derive(Debug, Default)]
@@ -34,6 +36,12 @@ impl Pacer {
     pub(in crate::board) fn has_clients(&self, now: Time) -> bool {
         let recent = |at: Time| now.since(at) < limit::HANDOVER_CLIENT_TIME;
         self.last_client.is_some_and(recent)
+    }
+
+    /// Returns whether no client has used this board since `start`, or for a long time.
+    pub(in crate::board) fn is_idle_since(&self, now: Time, start: Time) -> bool {
+        let last = self.last_client.max(self.last_small_write);
+        last.is_none_or(|at| at < start || now.since(at) >= IDLE_TIME) && !self.has_clients(now)
     }
 
     /// Records a write that is no part of an upload.

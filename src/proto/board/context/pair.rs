@@ -30,6 +30,8 @@ pub(in crate::board) struct Lone {
 pub(in crate::board) struct PairFlags {
     pub(in crate::board) state: PairState,
     pub(in crate::board) lone: Option<Lone>,
+    /// The absent board is online, and has resigned for lack of room. It may still vote.
+    pub(in crate::board) is_absent_full: bool,
     /// An online board is paired or mandated, so a listing that includes it is complete.
     pub(in crate::board) has_complete_replica: bool,
     /// No record of a file is exchanged, because a removal could replace a file that is needed.

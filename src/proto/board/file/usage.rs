@@ -7,11 +7,13 @@ use std::time::Duration;
 use super::Files;
 use crate::board::context::{Context, LoadPurpose};
 use roundel_base::call::{CallError, CallId, Reply};
+use roundel_base::capacity;
 use roundel_base::id::Id;
-use roundel_base::integrity::FileReplicas;
+use roundel_base::integrity::{BoardSpace, FileReplicaChoice, FileReplicas};
 use roundel_base::internal::InternalReply;
-use roundel_base::object::{FileReply, StoreUsage, Usage};
+use roundel_base::object::{FileReply, StoreUsage};
 use roundel_base::store::{Load, Loaded, StoreError};
+use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::file::FileMessage;
 
@@ -26,7 +28,7 @@ pub(super) struct Survey {
     /// The calls, each with whether it also asks about replicas.
     calls: Vec<(CallId, bool)>,
     waiting: BTreeSet<Id>,
-    answers: Vec<(Id, StoreUsage)>,
+    answers: Table<Id, StoreUsage>,
     deadline: Time,
 }
 
@@ -111,7 +113,7 @@ impl Files {
             .offline_members()
             .into_iter()
             .chain(self.awaited.active(cx));
-        let mut replicas = summarise(cx, survey.answers);
+        let mut replicas = summarise(cx, &survey.answers);
         replicas.usage.freeing_waits_for = missing.map(|id| (id, cx.name_of(&id))).collect();
         self.last_usage = Some((replicas.usage.clone(), cx.now.time));
         for (call, wants_replicas) in survey.calls {
@@ -128,102 +130,34 @@ fn reply(replicas: FileReplicas, wants_replicas: bool) -> Reply {
     }
 }
 
-/// Derives the ring's figures. Placement knows no sizes, so every board fills at the same rate.
-fn summarise(cx: &Context, mut answers: Vec<(Id, StoreUsage)>) -> FileReplicas {
-    answers.sort_by_key(|(_, usage)| usage.room_bytes);
-    let boards = cx.storage_member_ids().len().max(1) as u64;
-    let copies = cx
-        .roster
-        .as_ref()
-        .map_or(1, |it| u64::from(it.cluster().copies))
-        .min(boards);
-    let silent = boards.saturating_sub(answers.len() as u64);
-    let for_ring = |bytes: u64| bytes.saturating_mul(boards) / copies;
-    let stored = |(id, usage): &(Id, StoreUsage)| match cx.data.without_room.contains(id) {
-        // A larger ring gives its boards unequal shares, so only a full one is known to lack any.
-        false if boards > copies => None,
-        _ => Some(usage.bytes),
+/// Returns the space on each storage member.
+fn boards(cx: &Context, answers: &Table<Id, StoreUsage>) -> Vec<BoardSpace> {
+    let space = |id: Id| BoardSpace {
+        name: cx.name_of(&id),
+        usage: answers.get(&id).copied(),
+        is_full: cx.data.without_room.contains(&id)
+            || answers.get(&id).is_some_and(|it| it.room_bytes == 0),
     };
-    let whole = Vec::from_iter(
-        answers
-            .iter()
-            .filter(|it| stored(it).is_none())
-            .map(|it| it.1.bytes),
-    );
-    let share = match whole.len() as u64 {
-        0 => answers.iter().map(|it| it.1.bytes).max().unwrap_or(0),
-        count => whole.into_iter().fold(0, u64::saturating_add) / count,
-    };
-    let bytes = for_ring(share);
-    let lacking = answers
-        .iter()
-        .filter_map(stored)
-        .map(|it| share.saturating_sub(it));
-    let lacking = lacking.chain((0..silent).map(|_| share)).collect();
-    let bytes_by_replicas = by_replicas(bytes, lacking, boards, copies);
-    let under_replicated_bytes = bytes - bytes_by_replicas.last().copied().unwrap_or(0);
-    // A write succeeds without the boards that have the least room, or that are silent.
-    let spare = match cx.may_write_alone() {
-        true => 1,
-        false => copies.saturating_sub(cx.write_quorum() as u64),
-    };
-    let room = |rank: u64| {
-        answers
-            .get(rank as usize)
-            .map_or(0, |it| for_ring(it.1.room_bytes))
-    };
-    let usage = Usage {
-        is_raised: true,
-        bytes,
-        room_bytes: room(0),
-        writable_bytes: room(spare.saturating_sub(silent)),
-        limited_by: answers.first().map(|(id, _)| cx.name_of(id)),
-        under_replicated_bytes,
-        freeing_waits_for: Vec::new(),
-    };
-    FileReplicas {
-        usage,
-        bytes_by_replicas,
-        accepts_two: cx.data.accepts_two_replicas,
-    }
+    cx.storage_members().map(space).collect()
 }
 
-/// Divides `bytes` by their number of replicas, given the bytes that boards lack. Disks fill in the
-/// same order, so a block that a larger one lacks is missing from the smaller ones too, if they are
-/// its replicas.
-fn by_replicas(bytes: u64, mut lacking: Vec<u64>, boards: u64, copies: u64) -> Vec<u64> {
-    lacking.sort_unstable_by(|one, other| other.cmp(one));
-    // The bytes that lack at least this many replicas.
-    let at_least = |count: u64| match count {
-        0 => bytes,
-        1 if boards > copies => lacking.iter().fold(0, |sum, it| it.saturating_add(sum)),
-        _ => {
-            let lacked = lacking.get(count as usize - 1).copied().unwrap_or(0);
-            (1..count).fold(lacked, |it, nth| {
-                it.saturating_mul(copies - nth) / (boards - nth)
-            })
-        }
-    };
-    let mut counted = 0;
-    let with = |replicas: u64| {
-        let at_most = at_least(copies - replicas).clamp(counted, bytes);
-        at_most - std::mem::replace(&mut counted, at_most)
-    };
-    (1..=copies).map(with).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::by_replicas;
-
-    #[test]
-    fn bytes_are_divided_by_what_the_boards_lack() {
-        assert_eq!(by_replicas(100, vec![0, 0, 0], 3, 3), [0, 0, 100]);
-        assert_eq!(by_replicas(100, vec![0, 90, 0], 3, 3), [0, 90, 10]);
-        assert_eq!(by_replicas(100, vec![20, 90, 0], 3, 3), [20, 70, 10]);
-        assert_eq!(by_replicas(100, vec![0, 70], 2, 2), [70, 30]);
-        assert_eq!(by_replicas(100, vec![0], 1, 1), [100]);
-        assert_eq!(by_replicas(100, vec![60], 5, 3), [0, 60, 40]);
-        assert_eq!(by_replicas(100, vec![60, 60], 5, 3), [30, 70, 0]);
+/// Derives the ring's figures.
+fn summarise(cx: &Context, answers: &Table<Id, StoreUsage>) -> FileReplicas {
+    let copies = cx.roster.as_ref().map_or(1, |it| it.cluster().copies);
+    let replicas_min = if cx.may_store_once() { 1 } else { 2 };
+    let mut files = capacity::figures(boards(cx, answers), copies.into(), replicas_min);
+    let is_slow = |id: Id| cx.is_online(&id) && !answers.contains_key(&id);
+    if files.usage.writable_bytes == 0 && cx.boards_with_room().any(is_slow) {
+        // Only the full boards have answered in time, so the room is unknown.
+        files.usage.limited_by = None;
     }
+    files.choice = cx.data.file_replicas;
+    files.accepts_two = files.bytes_by_replicas.len() >= 3
+        && cx.boards_with_room().nth(1).is_some()
+        && match files.choice {
+            FileReplicaChoice::Unset => !cx.data.without_room.is_empty(),
+            FileReplicaChoice::Two => true,
+            FileReplicaChoice::Three => false,
+        };
+    files
 }

@@ -205,7 +205,12 @@ impl Audit {
             }
             None if self.gaps.is_awaited(cx) => self.requested = Some(cx.now.time),
             None if offline.len() > self.without.len() && has_files(cx) => {
-                let soon = cx.now.time + (cx.grace_time() / 10).clamp(PAUSE, OUTAGE_DELAY);
+                // Beside a full board, the offline one may have the only replica of many files.
+                let delay_max = match cx.data.without_room.is_empty() {
+                    true => OUTAGE_DELAY,
+                    false => DELAY,
+                };
+                let soon = cx.now.time + (cx.grace_time() / 10).clamp(PAUSE, delay_max);
                 self.requested = Some(self.requested.map_or(soon, |at| at.min(soon)));
             }
             None => {}

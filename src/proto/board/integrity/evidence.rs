@@ -40,7 +40,7 @@ impl Integrity {
         let findings = [
             hung.or(reports.fault.clone()).map(Finding::DiskFailed),
             is_full.then_some(Finding::DiskFull),
-            (reports.lacks_room(cx) && !is_full).then(|| self.room_finding(cx)),
+            (reports.lacks_room(cx) && !is_full).then(|| super::room::room_finding(cx)),
             is_repairing.then_some(Finding::Repairing),
             self.lacks_witness(cx).then_some(Finding::Undecided),
             (ledger.restored_count > 0).then_some(Finding::Restored(ledger.restored_count)),
@@ -107,8 +107,13 @@ impl Integrity {
         let unwritable = findings.iter().filter(|(id, finding)| {
             matches!(finding, Finding::DiskFailed(_) | Finding::DiskFull) && cx.is_online(id)
         });
-        cx.data.unwritable = unwritable.map(|(id, _)| *id).collect();
-        cx.data.unwritable.dedup();
+        let mut unwritable = Vec::from_iter(unwritable.map(|(id, _)| *id));
+        unwritable.dedup();
+        if std::mem::replace(&mut cx.data.unwritable, unwritable) != cx.data.unwritable {
+            // A board that has made room for keys has dropped blocks.
+            super::room::repair_overflow(cx);
+            cx.notify(Notice::Pair);
+        }
         let has_failed = self.reports.fault.is_some() || self.is_hung().contains(&true);
         if std::mem::replace(&mut cx.data.has_failed, has_failed) != has_failed {
             // The other board of two writes without this one, although it is online.
@@ -173,7 +178,7 @@ impl Integrity {
         let names = |ids: &[Id]| ids.iter().map(|id| cx.name_of(id)).collect();
         if !cx.data.unwritable.is_empty() {
             return Some(Risk::Unwritable(names(&cx.data.unwritable)));
-        } else if let Some(full) = self.sole_replica_risk(cx) {
+        } else if let Some(full) = super::room::sole_replica_risk(cx) {
             return Some(Risk::Unwritable(names(&full)));
         }
         let repairing = self.all_findings(cx).into_iter();

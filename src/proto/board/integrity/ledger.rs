@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::horizon::IN_SYNC;
 use super::import::Import;
 use super::scrub::Position;
+use super::wear::Wear;
 use super::{Backoff, Integrity};
 use crate::board::context::{AsideReason, Context, DataStore, PartitionRecord, StorePurpose};
 use roundel_base::id::Id;
@@ -73,6 +74,7 @@ pub(super) struct Ledger {
     pub(super) is_only_rolled_back: bool,
     /// What is known about the undecided records that were written outside the ring.
     pub(super) import: Import,
+    pub(super) wear: Wear,
 }
 
 /// The reason why a store lacks records that it once had.
@@ -90,7 +92,7 @@ pub(super) enum Cause {
 impl Ledger {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         // The last fields are zero if an older release has written it.
-        postcard::from_bytes(&[bytes, &[0; 9]].concat()).ok()
+        postcard::from_bytes(&[bytes, &[0; 13]].concat()).ok()
     }
 
     pub(super) fn reports_loss(&self) -> bool {

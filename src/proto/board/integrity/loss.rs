@@ -43,7 +43,10 @@ impl Integrity {
 
     /// Records that the damage which was just reported is no mere rollback.
     pub(in crate::board) fn note_corruption(&mut self, cx: &mut Context) {
-        self.ledger.cause = Cause::Damage;
+        // The store repeats its report at each start, until the board is resynchronised.
+        if std::mem::replace(&mut self.ledger.cause, Cause::Damage) != Cause::Damage {
+            self.ledger.wear.note_damage(self.ledger.hours);
+        }
         self.save(cx);
     }
 
@@ -82,7 +85,10 @@ impl Integrity {
     pub(in crate::board) fn handle_disk_event(&mut self, cx: &mut Context, event: DiskEvent) {
         match event {
             DiskEvent::Failed(reason) => self.reports.note_fault(cx, &reason),
-            DiskEvent::BlockDropped => {
+            DiskEvent::BlockDropped | DiskEvent::BlockMissing => {
+                if event == DiskEvent::BlockDropped {
+                    self.ledger.wear.note_damage(self.ledger.hours);
+                }
                 self.ledger.damage_count += 1;
                 self.scrub.widen(cx, &mut self.ledger.scrub);
                 self.audit.lacks_blocks = true;
@@ -90,6 +96,10 @@ impl Integrity {
                 self.save_soon(cx);
                 for peer in cx.online_storage_peers() {
                     cx.notify(Notice::Compare(peer));
+                }
+                if !cx.data.without_room.is_empty() {
+                    // The block may have overflowed, and the others then need the new count.
+                    self.broadcast(cx);
                 }
             }
         }

@@ -13,7 +13,7 @@
 //! | `takeover` | takes the blocks and records of a previous store |
 //! | `loss` | whether damage was repaired, or records are lost |
 //! | `report`, `survey` | disk probes, and the reports that boards exchange |
-//! | `hang` | a disk that has stopped answering |
+//! | `hang`, `slow`, `wear` | a disk that has stopped answering, is slow, or keeps losing data |
 //! | `evidence` | the problems and risks that follow from those reports |
 //! | `room` | which boards have no room for files, and whether the owner accepts that |
 //! | `shed` | a full board gives up blocks to make room for records |
@@ -43,11 +43,13 @@ mod room;
 mod scrub;
 mod shed;
 mod size;
+mod slow;
 mod survey;
 mod takeover;
 #[cfg(test)]
 mod tests;
 mod verdict;
+mod wear;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -61,7 +63,8 @@ use crate::session::VERSION_INTEGRITY;
 use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::{
-    META_INTEGRITY, META_LOST_FILES, META_PREVIOUS, META_TWO_REPLICAS, Probe,
+    COUNTER_DISK_SLOW, COUNTER_DISK_WORN, META_INTEGRITY, META_LOST_FILES, META_PREVIOUS,
+    META_TWO_REPLICAS, Probe,
 };
 use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::member::IncarnationId;
@@ -89,6 +92,7 @@ pub(super) struct Integrity {
     has_met_clone: bool,
     reports: report::Reports,
     hang: hang::Hang,
+    latency: slow::Latency,
     surveys: BTreeMap<u64, survey::Survey>,
     review: aside::Review,
     stage: Option<import::Stage>,
@@ -98,8 +102,6 @@ pub(super) struct Integrity {
     shed: shed::Shed,
     takeover: Option<takeover::Takeover>,
     leave: Option<leave::Leave>,
-    /// The owner accepts two replicas for files.
-    accepts_two_replicas: bool,
     /// Paces the requests for missing evidence.
     reminder: Backoff,
     /// The end of the current hour of running time; `None` until the store is open.
@@ -145,7 +147,7 @@ impl Integrity {
             return;
         }
         self.restore_ledger(metas.get(META_INTEGRITY), known);
-        self.accepts_two_replicas = metas.contains_key(META_TWO_REPLICAS);
+        cx.data.file_replicas = room::stored_choice(metas.get(META_TWO_REPLICAS));
         self.takeover = metas.contains_key(META_PREVIOUS).then(Default::default);
         self.kept.request(cx, self.ledger.kept_until.is_some());
         self.ledger.horizons.remove(&cx.me);
@@ -295,12 +297,25 @@ impl Integrity {
             DataStore::Verdicts(pass) => self.on_verdicts_stored(cx, pass, is_stored),
             // The next start repeats the audit.
             DataStore::LostFiles => {}
-            // If it is lost, the warning returns at the next start.
+            // If it is lost, the earlier choice returns at the next start.
             DataStore::FileReplicas => {}
             DataStore::Stage => self.on_staged(cx, is_stored),
             DataStore::Shed => self.probe(cx, Probe::Space),
         }
         self.advance(cx);
+    }
+
+    /// Records that a commit of any part has succeeded.
+    pub(super) fn note_commit(&mut self, cx: &Context) {
+        self.latency.note_commit(cx.now.time, cx.storing_since);
+    }
+
+    /// Returns the counters that report a disk which is slow, or is wearing out.
+    pub(super) fn disk_counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let finds = self.ledger.wear.symptom(self.ledger.hours);
+        let slow = self.latency.is_slow().then_some((COUNTER_DISK_SLOW, 1));
+        slow.into_iter()
+            .chain(finds.map(|it| (COUNTER_DISK_WORN, it.into())))
     }
 
     /// Starts whatever is due or has become possible, and arms the timer.

@@ -123,7 +123,7 @@ impl Integrity {
                 self.review.requested = Some(Goal::Restore(prefix));
                 self.review.retry = Default::default();
             }
-            Action::AcceptTwoReplicas(accepts) => self.accept_two_replicas(cx, accepts),
+            Action::AcceptTwoReplicas(accepts) => super::room::choose_replicas(cx, accepts),
             Action::Restore(_) | Action::Report => {}
         }
         self.answer(cx, &request);
@@ -158,12 +158,16 @@ impl Integrity {
         match result {
             Ok(Loaded::Disk(Ok(disk))) => {
                 (reports.disk, reports.fault, reports.next_probe) = (disk, None, None);
+                if self.ledger.wear.note_disk(disk.file_system) {
+                    self.scrub.widen(cx, &mut self.ledger.scrub);
+                    self.save_soon(cx);
+                }
             }
             Ok(Loaded::Disk(Err(reason))) => reports.note_fault(cx, &reason),
             Ok(_) => reports.note_fault(cx, "unexpected reply from the store"),
             Err(error) => reports.note_fault(cx, &error.to_string()),
         }
-        for request in reports.probing.take().unwrap_or_default() {
+        for request in self.reports.probing.take().unwrap_or_default() {
             if Rule::ProbeIsAnswered.is_enforced() {
                 self.answer(cx, &request);
             }
@@ -242,6 +246,7 @@ impl Integrity {
         if before.is_some_and(|it| it.damage_count != report.state.damage_count) {
             // The record of a file need not be on the boards that have its blocks.
             self.audit.request(cx);
+            super::room::repair_overflow(cx);
         }
         let entry = (incarnation(cx, &from), report);
         self.reports.received.insert(from, entry);

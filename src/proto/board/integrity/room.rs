@@ -3,18 +3,22 @@
 //!
 //! This module tracks which boards have no room for files.
 //!
-//! Such a board keeps its keys, records and vote, and the others stop sending it blocks. That is a
-//! problem, unless the owner accepts two replicas for files and the ring can give them that many.
+//! Such a board keeps its keys, its records, its vote and the blocks that it has. Further blocks
+//! overflow to the other boards (`bucket/overflow.rs`, `repair/item.rs`). That is a problem only if
+//! they get fewer replicas than the owner wants, which is two unless the owner asks for three.
 
 use bytes::Bytes;
 
 use super::{Integrity, has_reports, replica_count};
 use crate::board::context::{Context, DataStore, Notice, StorePurpose};
 use roundel_base::id::Id;
-use roundel_base::integrity::{Action, Finding, META_TWO_REPLICAS};
+use roundel_base::integrity::{Action, FileReplicaChoice, Finding, META_TWO_REPLICAS};
 use roundel_base::store::{Batch, Change};
 use roundel_wire::peer::Message;
 use roundel_wire::peer::integrity::IntegrityMessage;
+
+/// The value of [`META_TWO_REPLICAS`] for [`FileReplicaChoice::Three`].
+const THREE: &[u8] = &[3];
 
 /// Asks a board that has refused a block for its report.
 pub(super) fn ask_for_room(cx: &mut Context, board: &Id) {
@@ -27,63 +31,86 @@ pub(super) fn ask_for_room(cx: &mut Context, board: &Id) {
     }
 }
 
-/// Returns whether a block that one replica lacks still has two.
-fn has_three_replicas(cx: &Context) -> bool {
-    replica_count(cx).min(cx.storage_member_ids().len()) >= 3
+/// Returns the choice that the value of [`META_TWO_REPLICAS`] records.
+pub(super) fn stored_choice(value: Option<&Bytes>) -> FileReplicaChoice {
+    match value {
+        None => FileReplicaChoice::Unset,
+        Some(value) if value == THREE => FileReplicaChoice::Three,
+        Some(_) => FileReplicaChoice::Two,
+    }
+}
+
+/// Stores the owner's choice of the replicas for files.
+pub(super) fn choose_replicas(cx: &mut Context, accepts_two: bool) {
+    let value = Bytes::from_static(if accepts_two { &[] } else { THREE });
+    cx.data.file_replicas = stored_choice(Some(&value));
+    let (name, value) = (META_TWO_REPLICAS, Some(value));
+    let batch = Batch {
+        changes: vec![Change::Meta { name, value }],
+        ..Batch::default()
+    };
+    cx.store(batch, StorePurpose::Data(DataStore::FileReplicas));
+}
+
+/// Returns the finding of this board's disk if it is full for files.
+pub(super) fn room_finding(cx: &Context) -> Finding {
+    let wanted = match cx.data.file_replicas {
+        FileReplicaChoice::Three => replica_count(cx),
+        FileReplicaChoice::Unset | FileReplicaChoice::Two => replica_count(cx).min(2),
+    };
+    // Blocks do not overflow in mode `partial`, so only the other replicas count.
+    let with_room = match cx.is_partial() {
+        true => replica_count(cx).min(cx.storage_members().count()) - 1,
+        false => usize::MAX,
+    };
+    let others = cx.boards_with_room().filter(|id| *id != cx.me);
+    match others.take(with_room).count() >= wanted {
+        true => Finding::FullAsAccepted,
+        false => Finding::DiskFullForFiles,
+    }
+}
+
+/// Starts a survey if blocks may have overflowed. No comparison of hash trees would repair them.
+pub(super) fn repair_overflow(cx: &mut Context) {
+    if !cx.data.without_room.is_empty() {
+        cx.notify(Notice::HandoffWanted);
+    }
+}
+
+/// Returns the other boards, if none has room. Otherwise each block has three replicas, or one on
+/// every board with room.
+pub(super) fn sole_replica_risk(cx: &Context) -> Option<Vec<Id>> {
+    let full = cx.data.without_room.iter().filter(|id| **id != cx.me);
+    let full: Vec<Id> = full.copied().collect();
+    let is_sole = match cx.is_partial() {
+        true => full.len() + 1 >= replica_count(cx).min(cx.storage_members().count()),
+        false => cx.boards_with_room().all(|id| id == cx.me),
+    };
+    (is_sole && !full.is_empty()).then_some(full)
 }
 
 impl Integrity {
-    /// Returns the finding of this board's disk if it is full for files.
-    pub(super) fn room_finding(&self, cx: &Context) -> Finding {
-        let is_only = cx.data.without_room.iter().all(|id| *id == cx.me);
-        match self.accepts_two_replicas && is_only && has_three_replicas(cx) {
-            true => Finding::FullAsAccepted,
-            false => Finding::DiskFullForFiles,
-        }
-    }
-
-    pub(super) fn accept_two_replicas(&mut self, cx: &mut Context, accepts: bool) {
-        self.accepts_two_replicas = accepts;
-        let (name, value) = (META_TWO_REPLICAS, accepts.then(Bytes::new));
-        let batch = Batch {
-            changes: vec![Change::Meta { name, value }],
-            ..Batch::default()
-        };
-        cx.store(batch, StorePurpose::Data(DataStore::FileReplicas));
-    }
-
-    /// Tells the other parts which boards have no room, and starts the repair of one that has room
-    /// again.
+    /// Tells the other parts which boards have no room, and starts the repairs that a change needs.
     pub(super) fn publish_room(&mut self, cx: &mut Context) {
         let findings = self.all_findings(cx).into_iter().filter(|(_, finding)| {
             use Finding::{DiskFull, DiskFullForFiles, FullAsAccepted};
             matches!(finding, DiskFull | DiskFullForFiles | FullAsAccepted) && cx.files.is_raised
         });
-        let (full, findings): (Vec<Id>, Vec<Finding>) = findings.unzip();
-        cx.data.accepts_two_replicas = match findings[..] {
-            [] => self.accepts_two_replicas && has_three_replicas(cx),
-            [Finding::FullAsAccepted] => true,
-            _ => false,
-        };
-        for id in std::mem::replace(&mut cx.data.without_room, full) {
+        let full = Vec::from_iter(findings.map(|it| it.0));
+        let before = std::mem::replace(&mut cx.data.without_room, full);
+        if before != cx.data.without_room {
+            repair_overflow(cx);
+        }
+        for id in before {
             if cx.data.without_room.contains(&id) || !cx.is_online(&id) {
                 continue;
-            } else if id != cx.me {
-                cx.notify(Notice::HasRoom(id));
-            } else if self.end_all_horizons(cx.clock.high_water()) {
+            }
+            cx.notify(Notice::HasRoom(id));
+            if id == cx.me && self.end_all_horizons(cx.clock.high_water()) {
                 // The others must confirm again that this board has everything.
                 self.save(cx);
                 self.broadcast(cx);
             }
         }
-    }
-
-    /// Returns the other boards without room, if this one may have the last replica of a block.
-    pub(super) fn sole_replica_risk(&self, cx: &Context) -> Option<Vec<Id>> {
-        let full = cx.data.without_room.iter().filter(|id| **id != cx.me);
-        let full: Vec<Id> = full.copied().collect();
-        let is_sole = !full.is_empty()
-            && full.len() + 1 >= replica_count(cx).min(cx.storage_member_ids().len());
-        is_sole.then_some(full)
     }
 }

@@ -130,6 +130,7 @@ impl Integrity {
             self.ledger.scrub.begin_pass();
         }
         self.probe(cx, Probe::Read);
+        super::room::repair_overflow(cx);
     }
 
     pub(super) fn advance_scrub(&mut self, cx: &mut Context) {
@@ -172,6 +173,7 @@ impl Integrity {
         if position.step.is_none() {
             (position.is_continuous, position.awaits_audit) = (false, true);
             self.audit.request_now(now);
+            self.ledger.wear.note_scrubbed();
         }
         let has_ended = scrub.burst_bytes.is_none() && !position.is_continuous;
         if has_ended || now.since(scrub.saved_at) >= SAVE_INTERVAL {

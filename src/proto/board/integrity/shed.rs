@@ -34,10 +34,14 @@ pub(super) struct Shed {
     not_before: Time,
 }
 
-/// Returns the members that have a working disk with room, and so give up no block themselves.
+/// Returns the members that give up no block because this one has it: those with room, and full
+/// ones with a lower id.
 fn keepers(cx: &Context) -> Vec<Id> {
     let mut peers = cx.online_storage_peers();
-    peers.retain(|id| !cx.data.without_room.contains(id) && !cx.data.unwritable.contains(id));
+    peers.retain(|id| match cx.data.without_room.contains(id) {
+        true => *id < cx.me,
+        false => !cx.data.unwritable.contains(id),
+    });
     peers
 }
 
@@ -89,7 +93,10 @@ impl Shed {
         if let (Ok(Loaded::Heads { heads, next }), Some(view)) = (result, cx.view()) {
             self.after = next;
             for (key, head) in heads.into_iter().filter(|it| it.1.size >= Some(BYTES_MIN)) {
-                self.lookup.add(cx, &key, &view.target(&key.point()));
+                let (point, full) = (key.point(), cx.data.without_room.len());
+                let mut boards = view.target(&point);
+                boards.extend(view.overflow(&point).take(full));
+                self.lookup.add(cx, &key, &boards);
                 self.drops.push(Change::Drop {
                     key,
                     version: head.version,

@@ -127,7 +127,10 @@ impl Pair {
             // Only the wall clock runs while a machine sleeps.
             let slept = Duration::from_millis(cx.now.wall.0.saturating_sub(last.wall.0));
             let has_stalled = cx.now.time.since(last.time).max(slept) >= STALL_TIME;
-            let has_resigned = self.is_stopping || cx.data.has_failed || cx.phase != Phase::Joined;
+            let has_resigned = self.is_stopping
+                || cx.data.has_failed
+                || cx.phase != Phase::Joined
+                || self.is_in_the_way(cx, peer);
             if std::mem::replace(&mut self.has_resigned, has_resigned) != has_resigned
                 || (has_stalled && Rule::StallEndsPairing.is_enforced())
             {
@@ -148,6 +151,14 @@ impl Pair {
         if is_pending && !cx.is_armed(Timer::Pair) {
             cx.arm(cx.now.time + TICK, Timer::Pair);
         }
+    }
+
+    /// Returns whether this board has no room even for records, while its peer could go on alone.
+    fn is_in_the_way(&self, cx: &Context, peer: Id) -> bool {
+        let is_ready = |it: PairStatus| it.is_paired || it.has_mandate;
+        cx.data.unwritable == [cx.me]
+            && cx.data.without_room == [cx.me]
+            && self.statuses.of(cx, &peer).is_some_and(is_ready)
     }
 
     /// Gives up the right to the mandate, until the peer has sent everything again.
@@ -266,9 +277,9 @@ impl Pair {
     }
 
     fn advance_sync(&mut self, cx: &mut Context, peer: Id) {
-        // A pass leaves out the blocks for which the peer has no room.
-        let lacks_room = cx.pair.written_without.is_some() && cx.data.without_room.contains(&peer);
-        let is_held = cx.pair.is_guarded || cx.data.withholds_blocks || lacks_room;
+        // A pass leaves out the blocks for which the peer has no room. Such a board audits its
+        // files before it lists them alone, and is no longer paired once it has room again.
+        let is_held = cx.pair.is_guarded || cx.data.withholds_blocks;
         let may_sync = cx.files.is_raised && is_intact(cx) && !is_held;
         let status = self.present_status(cx, peer).filter(|_| may_sync);
         let Some(round) = status.map(|it| it.round) else {

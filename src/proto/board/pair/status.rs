@@ -205,6 +205,10 @@ impl Pair {
         let is_complete = |it: PairStatus| (it.is_paired || it.has_mandate) && it.is_intact;
         let has_complete_replica = self.peer.is_some() && all.map(|it| it.1).any(is_complete);
         cx.pair.has_complete_replica = has_complete_replica;
+        cx.pair.is_absent_full = lone.is_some_and(|(it, _)| {
+            let is_full = cx.pair.is_absent_full || cx.data.without_room.contains(&it.absent);
+            is_full && cx.is_online(&it.absent)
+        });
         cx.pair.state = lone.map(|it| it.1).or(pending).unwrap_or_default();
         if std::mem::replace(&mut cx.pair.lone, lone.map(|it| it.0)).is_some() != lone.is_some() {
             cx.notify(Notice::LoneChanged);

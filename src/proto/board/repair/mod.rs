@@ -8,8 +8,9 @@
 //! dropped once a write quorum has, and anti-entropy repairs the offline replica when it returns.
 //!
 //! A replica that reports no room is sent no blocks of files, and counts as up to date without
-//! them. A displaced block is dropped once every replica with room has confirmed it, and two
-//! replicas hold it. An offline replica counts as having room.
+//! them. A block belongs on the first three boards clockwise that have it or have room for it
+//! (`item.rs`). Hash trees do not cover a block on any other board than its replicas, so surveys
+//! repair those. An offline board counts as having room.
 //!
 //! A replica that lags or requests items is first compared by hash tree (`compare.rs`), and is then
 //! offered the items in the cells that differ. A *survey* is a pass over every item; other passes
@@ -32,6 +33,7 @@ mod compare;
 mod difference;
 mod digest;
 mod discard;
+mod item;
 mod offer;
 mod pass;
 mod pre_leave;
@@ -45,13 +47,12 @@ use std::time::Duration;
 
 use self::compare::{CompareError, ComparePurpose};
 use self::difference::Difference;
+use self::item::OfferedItem;
 use super::context::{
     AcceptedWrite, AsideReason, BOOTSTRAP_PERIOD, Context, DataEvent, LoadPurpose, Notice, Phase,
     Rejoin, Rule, StorePurpose, Timer,
 };
 use crate::placement::View;
-use crate::replication::needed;
-use roundel_base::call::Consistency;
 use roundel_base::cell::CellSet;
 use roundel_base::id::Id;
 use roundel_base::item::{Head, Item, Key, Record};
@@ -75,16 +76,16 @@ const BLOCK_STALL_TIME: Duration = Duration::from_secs(15);
 /// In the rate limit, blocks of files are charged this fraction of their size: 8 MiB/s while
 /// clients are served. Their files are written beside the commits of clients, and not before them.
 const BLOCK_DISCOUNT: usize = 16;
-/// Blocks in flight. A dozen then share the receiver's syncs while the next dozen travels.
+/// Blocks in flight while clients are served. A dozen then share the receiver's syncs while the
+/// next dozen travels.
 const WINDOW_BLOCKS: usize = 24;
-/// The fraction of their size that blocks are charged in the window.
-const BLOCK_WINDOW_DISCOUNT: usize = WINDOW_BLOCKS * BLOCK_BYTES / limit::HANDOVER_WINDOW_BYTES;
+/// Blocks in flight while no client waits, from one board and from all that may refill the same
+/// board. They leave room for an upload in the queues of the link and of the receiver's store.
+const IDLE_WINDOW_BLOCKS: (usize, usize) = (56, 112);
 /// A refused offer of blocks is repeated after this time, at most this often for one page. Another
 /// board is usually sending them, and a new pass would first offer all earlier pages again.
 const REOFFER_TIME: Duration = Duration::from_millis(250);
 const REOFFERS_MAX: u32 = 240;
-/// Replicas that must hold a displaced block before it is dropped.
-const BLOCK_REPLICAS_MIN: usize = 2;
 /// Initial delay before a pass is repeated that left work undone with online boards.
 const RETRY_TIME: Duration = Duration::from_millis(500);
 /// Delay before a pass is repeated after a roster mismatch, while the rosters are exchanged. It
@@ -104,47 +105,6 @@ const PAGE_ITEMS: usize = 512;
 /// Values up to this size in bytes are loaded with their versions. Larger ones are loaded when a
 /// replica lacks them.
 const INLINE_BYTES_MAX: usize = 2_048;
-
-#[derive(Debug)]
-struct OfferedItem {
-    key: Key,
-    head: Head,
-    displaced: bool,
-    /// This board does not know the item's replicas.
-    stray: bool,
-    /// Number of replicas that the item should have.
-    replicas: usize,
-    unconfirmed: BTreeSet<Id>,
-    /// Number of replicas that lack this block and have no room for it.
-    without_room: usize,
-    /// This board was removed, and a replica has taken the item from it.
-    is_brought_back: bool,
-}
-
-impl OfferedItem {
-    /// Returns the bytes that the item is charged, with this discount if it is a block.
-    fn bytes(&self, block_discount: usize) -> usize {
-        match (is_block(&self.key), self.head.size.unwrap_or(0)) {
-            (true, size) => size.div_ceil(block_discount),
-            (false, size) => self.key.as_str().len() + size,
-        }
-    }
-
-    /// Returns whether a displaced item may be dropped. If it is `old` and no block, a quorum of
-    /// confirmations suffices.
-    fn may_drop(&self, old: bool) -> bool {
-        let confirmed = (self.replicas - self.unconfirmed.len()).saturating_sub(self.without_room);
-        match is_block(&self.key) {
-            true => {
-                self.unconfirmed.is_empty() && confirmed >= self.replicas.min(BLOCK_REPLICAS_MIN)
-            }
-            false => {
-                self.unconfirmed.is_empty()
-                    || (old && confirmed >= needed(self.replicas, Consistency::Quorum))
-            }
-        }
-    }
-}
 
 /// The subset of its items that a board is offered.
 #[derive(Debug)]
@@ -183,12 +143,17 @@ struct Pass {
     offers: BTreeMap<u64, (Id, Vec<usize>)>,
     /// The pass has more than one page.
     is_long: bool,
+    /// A block of this page has yet to be offered to the board after one without room.
+    has_overflow: bool,
     /// The time at which the refused offers of this page are repeated, and how often they were.
     reoffer: (Option<Time>, u32),
     queue: VecDeque<(Id, usize)>,
     pushes: BTreeMap<u64, (Id, usize)>,
     displaced_left: u64,
+    /// The blocks among those.
+    blocks_left: u64,
     under_replicated: u64,
+    started: Time,
     last_progress: Time,
 }
 
@@ -214,6 +179,9 @@ pub(in crate::board) struct Handoff {
     /// Number of hints stored since the last survey.
     new_hints: u64,
     displaced_left: u64,
+    /// The blocks among those. Only the disk limits them: while a full board is offline, all that
+    /// have overflowed from it count.
+    blocks_left: u64,
     under_replicated: u64,
     transferred: u64,
     recipients: BTreeSet<Id>,
@@ -251,7 +219,7 @@ impl Handoff {
     }
 
     pub(super) fn is_full_of_hints(&self) -> bool {
-        self.displaced_left + self.new_hints >= limit::HINTS_KEPT_MAX
+        self.displaced_left - self.blocks_left + self.new_hints >= limit::HINTS_KEPT_MAX
     }
 
     /// Returns the number of items that await handoff, and the number that some replica is not

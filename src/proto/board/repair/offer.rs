@@ -80,8 +80,8 @@ impl Repair {
                     let is_missing = missing.binary_search(&(index as u32)).is_ok();
                     if is_missing && !cx.lacks_room_for(&from, &item.key) {
                         pass.queue.push_back((from, position));
-                    } else if item.unconfirmed.remove(&from) {
-                        item.without_room += usize::from(is_missing);
+                    } else if item.unconfirmed.remove(&from) && is_missing {
+                        pass.has_overflow |= item.replace_full_board(&cx.me);
                     }
                 }
                 self.handoff.recipients.insert(from);
@@ -179,12 +179,14 @@ impl Repair {
             return;
         };
         let key = pass.page[*position].key.clone();
+        // A full block is stored as a file. The receiver may wait for more to share its syncs.
+        let is_file = is_block(&key) && pass.page[*position].head.size >= Some(BLOCK_BYTES);
         let write = ReplicaWrite {
             operation,
             agreement: pass.view.agreement([&key.point()]),
             hint: false,
             taken: cx.is_accepted_elsewhere(&record.version),
-            patient: false,
+            patient: is_file && window_blocks(cx, pass) > WINDOW_BLOCKS,
             item: Item { key, record },
         };
         cx.send(peer, &Message::ReplicaWrite(write));
@@ -233,7 +235,8 @@ impl Repair {
                 return;
             };
             let in_flight = pass.pushes.values().map(|(_, at)| &pass.page[*at]);
-            let unconfirmed = in_flight.map(|item| item.bytes(BLOCK_WINDOW_DISCOUNT));
+            let discount = window_blocks(cx, pass) * BLOCK_BYTES / limit::HANDOVER_WINDOW_BYTES;
+            let unconfirmed = in_flight.map(|item| item.bytes(discount));
             if pass.pushes.len() >= limit::HANDOVER_WINDOW
                 || unconfirmed.sum::<usize>() >= limit::HANDOVER_WINDOW_BYTES
             {
@@ -270,7 +273,7 @@ impl Repair {
         self.end_page_if_done(cx);
     }
 
-    /// Once nothing is in flight, repeats the refused offers or ends the page.
+    /// Once nothing is in flight, makes the offers that are left or ends the page.
     fn end_page_if_done(&mut self, cx: &mut Context) {
         let digest = cx.placement_digest();
         let Some(pass) = self.handoff.pass.as_mut() else {
@@ -282,6 +285,10 @@ impl Repair {
             .any(|purpose| matches!(purpose, LoadPurpose::HandoffPage));
         if pass.offers.is_empty() && pass.pushes.is_empty() && !is_loading {
             match (pass.view.digest() == digest, pass.reoffer) {
+                (true, (None, _)) if std::mem::take(&mut pass.has_overflow) => {
+                    self.offer_page(cx);
+                    self.end_page_if_done(cx);
+                }
                 (true, (None, _)) => self.end_page(cx),
                 (true, (Some(at), _)) if cx.now.time < at => cx.rearm(at, Timer::Pace),
                 (true, (Some(_), count)) => {
@@ -296,5 +303,14 @@ impl Repair {
                 }
             }
         }
+    }
+}
+
+/// Returns the number of blocks that a pass may have in flight.
+fn window_blocks(cx: &Context, pass: &Pass) -> usize {
+    let senders = pass.view.new_boards().len().max(2) - 1;
+    match cx.pace.is_idle_since(cx.now.time, pass.started) {
+        true => (IDLE_WINDOW_BLOCKS.1 / senders).clamp(WINDOW_BLOCKS, IDLE_WINDOW_BLOCKS.0),
+        false => WINDOW_BLOCKS,
     }
 }

@@ -49,11 +49,14 @@ impl Repair {
             page: Vec::new(),
             offers: BTreeMap::new(),
             is_long: false,
+            has_overflow: false,
             reoffer: (None, 0),
             queue: VecDeque::new(),
             pushes: BTreeMap::new(),
             displaced_left: 0,
+            blocks_left: 0,
             under_replicated: 0,
+            started: cx.now.time,
             last_progress: cx.now.time,
         });
         cx.rearm(cx.now.time + STALL_TIME, Timer::Handoff);
@@ -184,16 +187,7 @@ impl Repair {
         // A removed board cannot tell which of its removals it made while it still was a member.
         let is_withheld = head.size.is_none() && cx.is_rejoining() && cx.imports_data();
         if is_withheld || !cx.may_offer(&head.version) {
-            return OfferedItem {
-                key,
-                head,
-                displaced: false,
-                stray: false,
-                replicas: 0,
-                unconfirmed: BTreeSet::new(),
-                without_room: 0,
-                is_brought_back: false,
-            };
+            return OfferedItem::new(key, head);
         }
         let replicas = pass.view.target(&key.point());
         // An item whose replicas are unknown stays until it is resolved as a stray.
@@ -210,23 +204,28 @@ impl Repair {
         let count = replicas.len();
         let mut unconfirmed: BTreeSet<Id> =
             replicas.into_iter().filter(|id| *id != cx.me).collect();
+        let overflow = match is_block(&key) && (displaced || pass.survey) {
+            true => overflow_of(cx, &pass.view, &key),
+            false => VecDeque::new(),
+        };
         if !reached || (!displaced && cx.data.withholds_blocks && is_block(&key)) {
             unconfirmed.clear();
         } else if !displaced {
-            let wanted = |id: &Id| pass.targets.get(id).is_some_and(|s| s.covers(&key));
-            unconfirmed.retain(|id| wanted(id) && !cx.lacks_room_for(id, &key));
+            // A replica without room is asked only to learn whether the next board needs the block.
+            unconfirmed.retain(|id| match cx.lacks_room_for(id, &key) {
+                true => !overflow.is_empty(),
+                false => pass.targets.get(id).is_some_and(|s| s.covers(&key)),
+            });
         } else {
             unconfirmed.retain(|id| !self.handoff.is_equal_at(id, &key));
         }
         OfferedItem {
-            key,
-            head,
             displaced,
             stray: !reached,
             replicas: count,
             unconfirmed,
-            without_room: 0,
-            is_brought_back: false,
+            overflow,
+            ..OfferedItem::new(key, head)
         }
     }
 
@@ -250,6 +249,7 @@ impl Repair {
             displaced.partition(|offered| match is_rejoining {
                 // It drops nothing: its records are set aside, and its blocks stay.
                 true => offered.unconfirmed.len() <= unconfirmed_max,
+                false if is_leaving => offered.is_handed_off(),
                 false => offered.may_drop(may_drop && is_old(offered)),
             });
         // A block for which too few replicas have room stays here until one reports room.
@@ -259,6 +259,7 @@ impl Repair {
         }
         left.retain(|offered| is_leaving || !is_stuck(offered));
         pass.displaced_left += left.len() as u64;
+        pass.blocks_left += left.iter().filter(|it| is_block(&it.key)).count() as u64;
         if is_leaving {
             self.handoff.transferred += confirmed.len() as u64;
         }
@@ -267,7 +268,7 @@ impl Repair {
             .map(|offered| (offered.key.clone(), offered.head.version))
             .collect();
         // This board is no replica, and all replicas have confirmed the item as durable, or a write
-        // quorum has for an old hint. For a block, all with room have, and at least two.
+        // quorum has for an old hint. For a block, as many boards before this one have.
         let changes: Vec<Change> = confirmed
             .iter()
             .filter(|_| may_drop)
@@ -340,6 +341,7 @@ impl Repair {
     fn update_stats(&mut self, cx: &mut Context, pass: &Pass) {
         if pass.survey {
             self.handoff.displaced_left = pass.displaced_left;
+            self.handoff.blocks_left = pass.blocks_left;
             self.handoff.under_replicated = pass.under_replicated;
         }
         if pass.holds_all {
@@ -347,7 +349,7 @@ impl Repair {
             let is_complete =
                 |id: &Id| *id == cx.me || (cx.is_online(id) && !pass.failed.contains(id));
             let all_complete = pass.view.new_boards().iter().all(is_complete);
-            self.handoff.displaced_left = 0;
+            (self.handoff.displaced_left, self.handoff.blocks_left) = (0, 0);
             self.handoff.new_hints = 0;
             self.handoff.under_replicated = if all_complete { 0 } else { EVERY_ITEM };
         }
@@ -424,6 +426,14 @@ impl Repair {
                 cx.rearm(cx.now.time + HINT_REVIEW_TIME, Timer::HintReview);
             }
         }
+    }
+}
+
+/// Returns the boards that may have to take a block in place of those without room.
+fn overflow_of(cx: &Context, view: &View, key: &Key) -> VecDeque<Id> {
+    match cx.data.without_room.len() {
+        0 => VecDeque::new(),
+        full => view.overflow(&key.point()).take(full).collect(),
     }
 }
 

@@ -5,6 +5,7 @@ import { bytes, called, count, duration, find, icon, labels, make, say, short, s
 import { button } from './dom.js';
 import { edit } from './dialog.js';
 import { chooseBoard } from './erasure.js';
+import { chooseRetiree } from './retirement.js';
 import * as key from './key.js';
 import * as machine from './machine.js';
 import * as owner from './owner.js';
@@ -34,6 +35,7 @@ export function start() {
   find('boards-back').addEventListener('click', () => turn(page - 1));
   find('boards-on').addEventListener('click', () => turn(page + 1));
   find('erase-board').addEventListener('click', () => chooseBoard(nodes, self));
+  find('retire-board').addEventListener('click', () => chooseRetiree(nodes, self));
   setTimeout(ask, 1000);
   setInterval(ask, ASK_MS);
   setInterval(() => { if (router.isShown('boards')) paint(); }, 1000);
@@ -112,6 +114,7 @@ function paint() {
   const visible = onPage();
   machine.show(withMachines(), nodes.length <= 1, statsOf);
   find('erasure').hidden = !owner.rules();
+  find('retire-board').hidden = nodes.length < 2;
   const several = nodes.length > ROWS_MAX;
   find('boards-pager').hidden = !several;
   find('boards-back').disabled = page === 0;

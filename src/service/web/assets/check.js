@@ -41,10 +41,12 @@ export function start() {
   load();
 }
 
-/** Each call reads from every disk, so only a visible card makes one. */
+/** Returns what the boards know of their data. A probe would keep their disks awake while the page is open. */
+export const dataState = () => call('_get_data_state', { cached: true }).catch(() => null);
+
 async function load() {
   if (document.hidden || byId('check').offsetParent === null) return;
-  boards = (await poll('_get_data_state'))?.boards ?? boards;
+  boards = (await dataState())?.boards ?? boards;
   const damaged = boards.filter((it) => ['damaged', 'incomplete'].includes(it.state) && owner.rules());
   const problems = damaged.flatMap((it) => it.problems).join();
   if (problems !== listedFor) {

@@ -42,6 +42,9 @@ const STORE_NOTES = {
 /** @type {Record<string, string>} */
 const DISK_NOTES = { failing: ' It is failing: plug in a new disk, and choose Erase and use for that.', missing: ' It cannot be read now.' };
 
+const MOVE_STEPS = 'Plug it into that board, leave any old one attached, and choose this button again. The files then move to it.';
+const MOVE_BY_HAND = 'Stop roundel on that board, copy its data directory to the new disk, and start it with the copy.';
+
 /** @type {Map<string, {board: Board, report: Report}>} */
 const machines = new Map();
 /** @type {Map<string, HTMLElement>} */
@@ -76,15 +79,17 @@ export async function useSpareDisk(board) {
 /**
  * Offers a new disk of a board whose own has failed, or says how to get one.
  * @param {Board} board
+ * @param {boolean} isWorn Its disk still works, and only needs a successor.
+ * @param {string} purchase Says which disk to buy.
  */
-export async function replaceDisk(board, isWorn = false) {
+export async function replaceDisk(board, isWorn = false, purchase = '') {
   await load(board);
   const { disks = [], state = 'working' } = machines.get(board.hash)?.report.storage ?? {};
   const spare = disks.find((it) => !it.boot && !it.in_use && it.old_stores.length === 0);
   const steps = ['Check the cable and the power of its disk, plug it in again, and restart the board if this stays for two minutes.',
     'If the disk is broken, keep it. Plug a new one into that board, and choose this button again.'];
   if (isWorn && spare) erase(board, spare, state);
-  else if (isWorn) reveal(`Give ${called(board)} a new disk`, ['Plug it in beside the old one, and choose this button again. The files then move to it.']);
+  else if (isWorn) reveal(`Give ${called(board)} a new disk`, [purchase, machines.has(board.hash) ? MOVE_STEPS : MOVE_BY_HAND].filter(Boolean));
   else if (!spare) reveal(`Fix the disk of ${called(board)}`, steps);
   else ask(`Fix the disk of ${called(board)}`, [steps[0], `If the disk is broken, keep it, and use ${spare.name} (${describe(spare)}) instead.`], 'Use the new disk', () => { setTimeout(() => erase(board, spare, state)); });
 }

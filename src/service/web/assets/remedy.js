@@ -25,7 +25,7 @@ import * as space from './space.js';
  * @property {string} [advice] One sentence.
  * @property {?string} [node] The id of the subject, if it is a member or is awaited.
  * @property {number} [cause] The index of the alert whose remedy comes first.
- * @property {{address?: string, join?: ?string, older?: string[], warning?: string}} [details] What the buttons of its kind need.
+ * @property {{address?: string, join?: ?string, older?: string[], warning?: string, purchase?: string}} [details] What the buttons of its kind need.
  * @property {boolean} [hidden] The reader may not know the subject.
  */
 
@@ -66,10 +66,15 @@ async function chooseTrash() {
 const NEW_BOARD = 'Write the roundel image to an SD card, put it into a Raspberry Pi with a disk, and connect that to your router. When it appears on this page, choose Accept.';
 /** @type {(alert: Alert) => Action} Only a board that the ring awaits has an id. A revoked one cannot return. */
 const addBoard = ({ node }) => ['Add a board', () => reveal('Add a board', [...node ? ['If the old board still works, plug it in again.'] : [], NEW_BOARD])];
-/** @type {Action} */
-const LARGER_DISK = ['Use a larger disk', () => ask('Use a larger disk', ['With up to three boards, each holds all your files, so each needs the room. Begin with the board that has the least free.',
+const TWO_DISKS = 'A file needs room on two boards, so the ring holds as much as its second largest disk, or more.';
+/** @type {(alert: Alert) => Action} */
+const largerDisk = ({ details }) => ['Use a larger disk', () => ask('Use a larger disk', [named(details?.purchase ?? TWO_DISKS),
   'Plug the new disk in beside the old one. Then choose Erase and use for the new disk, and the files move to it.'],
-  'Show boards', () => router.go('boards'))];
+'Show boards', () => router.go('boards'))];
+
+/** @type {(alert: Alert) => Action} */
+const giveDisk = (alert) => (alert.node ? [`Give ${named(alert.subject)} a disk…`,
+  () => machine.replaceDisk({ hash: alert.node ?? '', name: named(alert.subject), alive: true }, true, named(alert.details?.purchase ?? ''))] : largerDisk(alert));
 
 /** @type {(alert: Alert) => Action} */
 const bringBack = ({ subject }) => ['Get it running', () => reveal(`Get ${named(subject)} running`, [
@@ -85,8 +90,8 @@ const meetRing = ({ subject, details: { address, join } = {} }) => [
   [`Open ${named(subject)}`, () => location.assign(`http://${address}/presentation`)],
   confirmed('Keep them apart', 'This ring no longer reports the other rings that it sees now. They share no data.', () => call('_keep_apart', {}))];
 
-/** @returns {Action[]} */
-const makeRoom = () => [LARGER_DISK, show('files'), ['Empty a history…', chooseTrash], ...space.remedies()];
+/** @type {(alert: Alert) => Action[]} */
+const makeRoom = (alert) => [largerDisk(alert), show('files'), ['Empty a history…', chooseTrash], ...space.remedies()];
 
 /** @type {Record<string, (alert: Alert) => Action[]>} */
 const REMEDIES = {
@@ -106,6 +111,7 @@ const REMEDIES = {
   system: ({ node, subject, text }) => [node && text.includes('the disk is wearing out')
     ? ['Move to a new disk…', () => machine.replaceDisk({ hash: node, name: named(subject), alive: true }, true)] : show('boards')],
   disk_full: makeRoom,
+  disk_small: (it) => [giveDisk(it), show('files'), ...space.remedies()],
   room_low: makeRoom,
   ring_full: makeRoom,
   records_lost: () => [show('files'), dismiss('records')],

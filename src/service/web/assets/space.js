@@ -17,13 +17,15 @@ import * as owner from './owner.js';
  * @property {?string} limited_by
  * @property {number} under_replicated_bytes
  * @property {number[]} [bytes_by_replicas] The bytes with one replica, with two, and so on.
+ * @property {number[]} [room_by_replicas] The same for the bytes that still fit.
+ * @property {string[]} [full_boards]
  * @property {boolean} [accepts_two_replicas]
  * @property {string[]} damaged_buckets
  */
 
 const REFRESH_MS = 5000;
 /** The kinds of alert that the Files view repeats. */
-const KINDS = ['room_low', 'ring_full', 'disk_full', 'board_awaited', 'files_damaged'];
+const KINDS = ['room_low', 'ring_full', 'disk_full', 'disk_small', 'board_awaited', 'files_damaged'];
 /** @type {?FileState} Null while the ring has not stored any file, or its state is not known. */
 let state = null;
 let isKnown = false;
@@ -50,8 +52,8 @@ export async function load() {
   onChange();
 }
 
-/** Returns the number of bytes that can still be stored with the replicas that the owner wants. */
-export const roomBytes = () => (state?.accepts_two_replicas ? state.writable_bytes : state?.room_bytes) ?? Infinity;
+/** Returns the number of bytes that can still be stored. */
+export const roomBytes = () => state?.room_bytes ?? Infinity;
 export const absentText = () => (isKnown ? 'No files are stored yet.' : 'This board cannot show its files now.');
 export const storedBytes = () => state?.bytes ?? 0;
 export const isLow = () => alerts.some((it) => it.kind === 'room_low' || it.kind === 'ring_full');
@@ -63,14 +65,26 @@ export function tell(all) {
 }
 
 /**
- * Returns whether one small disk limits the room, so that much more fits with two replicas.
+ * Returns whether files get two replicas instead of three, because only two boards have room.
  * @param {FileState} now
  */
-const isUnequal = (now) => (now.bytes_by_replicas?.length ?? 0) >= 3 && 0.9 * now.writable_bytes > now.room_bytes;
+function lacksThird({ room_by_replicas: [, two = 0, three] = [], full_boards: full = [] }) {
+  return full.length > 0 && two > 0 && three === 0;
+}
+
+/**
+ * @param {FileState} now
+ * @returns {(HTMLElement | string)[]}
+ */
+function describeRoom({ room_bytes: room, writable_bytes: writable, limited_by: limit, room_by_replicas: [once = 0, two] = [] }) {
+  if (two !== undefined && once > 0 && once === writable) return [make('b', {}, bytes(room)), ' of room left, with one replica'];
+  return [make('b', {}, bytes(room)), ` of room left${limit ? `, limited by ${named(limit)}` : ''}`,
+    ...(0.9 * writable > room ? [' · ', make('b', {}, bytes(writable - room)), ' more with one replica'] : [])];
+}
 
 /** @param {number} replicas */
 const wantReplicas = (replicas) => call('_check_data', { action: 'file_replicas', replicas }).then(load);
-const acceptTwo = () => ask('Accept two replicas for files?', ['Files that do not fit the smallest disk are kept on two boards. '
+const acceptTwo = () => ask('Accept two replicas for files?', ['Files for which only two boards have room are kept on those two. '
   + 'They survive the loss of one of those, but not of both. Keys keep three replicas.'], 'Accept', () => wantReplicas(2));
 
 /** @param {FileState} now */
@@ -79,7 +93,8 @@ function describeReplicas(now) {
     const amount = now.bytes_by_replicas?.[index];
     return amount ? `${bytes(amount)} with ${name}` : '';
   });
-  return counts.filter(Boolean).reverse().join(' · ');
+  const full = now.full_boards?.length ? [`no room on ${now.full_boards.map(named).join(', ')}`] : [];
+  return [...counts.filter(Boolean).reverse(), ...full].join(' · ');
 }
 
 /** @returns {import('./verdict.js').Finding[]} */
@@ -90,7 +105,7 @@ export const hints = () => (storedBytes() > 0 && owner.current().access === 'pro
 export function remedies() {
   /** @type {import('./dom.js').Action[]} */
   const all = state?.unfinished_bytes ? [['Drop unfinished uploads…', dropUploads]] : [];
-  if (state && isUnequal(state) && !state.accepts_two_replicas) all.push(['Accept two replicas…', acceptTwo]);
+  if (state && lacksThird(state) && !state.accepts_two_replicas) all.push(['Accept two replicas…', acceptTwo]);
   return all;
 }
 
@@ -101,10 +116,8 @@ function show() {
   const now = state;
   render(byId('space-state'), [now, alerts, isLagging, owner.current().access, owner.writes(), owner.rules()], () => {
     if (now === null) return [make('p', {}, absentText())];
-    const limit = now.limited_by ? `, limited by ${named(now.limited_by)}` : '';
     return [
-      make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', make('b', {}, bytes(now.room_bytes)), ` of room left${limit}`,
-        ...(isUnequal(now) ? [' · ', make('b', {}, bytes(now.writable_bytes)), ' with two replicas'] : [])),
+      make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', ...describeRoom(now)),
       make('progress', { value: now.bytes / (now.bytes + roomBytes()) || 0, 'aria-label': 'Space used by files' }),
       ...(now.under_replicated_bytes > 0 && !isLagging ? [make('p', { id: 'space-replicas' }, describeReplicas(now))] : []),
       make('p', { class: 'quiet' }, 'Removed files count until their space is freed.'),
@@ -113,8 +126,8 @@ function show() {
         ...(owner.writes() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
       ...now.damaged_buckets.map((name) => make('p', {}, `The bucket ${name} has damaged files.`)),
       ...[...hints(), ...alerts].map(({ text, headline, advice }) => make('div', { class: 'fact' }, icon('diamond', 'warn'), make('p', {}, ...quoted(named(headline ? `${headline}. ${advice}` : text))))),
-      ...(owner.rules() && (isUnequal(now) || now.accepts_two_replicas) ? [make('div', { class: 'buttons' }, now.accepts_two_replicas
-        ? button('Warn about two replicas again', () => wantReplicas(3)) : button('Accept two replicas…', acceptTwo))] : []),
+      ...(owner.rules() && lacksThird(now) ? [make('div', { class: 'buttons' }, now.accepts_two_replicas
+        ? button('Warn about two replicas', () => wantReplicas(3)) : button('Accept two replicas…', acceptTwo))] : []),
     ];
   });
 }

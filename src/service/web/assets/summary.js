@@ -3,6 +3,7 @@
 import { poll } from './wire.js';
 import { ago, bytes, duration, icon, keyText, make, many } from './word.js';
 import { button, byId, render } from './dom.js';
+import { dataState } from './check.js';
 import { routeOf } from './object.js';
 import { totalOf } from './total.js';
 import * as notify from './notify.js';
@@ -13,7 +14,6 @@ import * as space from './space.js';
 
 /** @typedef {[tone: 'good' | 'warn' | 'bad' | '', text: string]} Fact */
 
-/** Each refresh reads from every disk. */
 const REFRESH_MS = 30000;
 const BUCKETS_MAX = 8;
 /** An off-site copy is current if it was complete within this time. */
@@ -29,7 +29,7 @@ export function start() {
 }
 
 export async function load() {
-  [listing, data, sites] = await Promise.all([poll('_list_objects'), poll('_get_data_state'), poll('_get_sites')]);
+  [listing, data, sites] = await Promise.all([poll('_list_objects'), dataState(), poll('_get_sites')]);
   show();
   stopped = owner.rules() ? await findStopped().catch(() => stopped) : [];
   show();

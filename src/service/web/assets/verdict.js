@@ -10,7 +10,7 @@ import * as router from './router.js';
 import * as space from './space.js';
 
 /**
- * @typedef {{verdict: string, alerts: import('./remedy.js').Alert[], note: ?string, kept_apart?: boolean}} Health
+ * @typedef {{verdict: string, alerts: import('./remedy.js').Alert[], note: ?string, kept_apart?: boolean, file_replicas?: number}} Health
  * @typedef {{node: any, cluster: any, stats: any, health: Health}} State The latest messages of the feed.
  * @typedef {object} Finding
  * @property {string} tone `warn` or `bad`.
@@ -44,6 +44,9 @@ function alertsOf({ alerts }) {
     .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.text, headline: it.headline, advice: it.advice, actions: actionsOf(alerts[it.cause ?? -1] ?? it) }));
 }
 
+/** @type {(copies: number, fewest?: number) => string} */
+const onBoards = (copies, fewest = copies) => (fewest < copies ? `at least ${many(fewest, 'board')}` : many(copies, 'board'));
+
 /**
  * @param {State} state
  * @param {boolean} isConnected
@@ -63,7 +66,7 @@ export function show(state, isConnected) {
   byId('strip').dataset.tone = tone;
   render(byId('verdict-word'), [word, tone], () => [icon({ good: 'circle', warn: 'diamond', bad: 'cross' }[tone], tone), word]);
   say(byId('verdict-text'), all.length ? ''
-    : `All ${boards} boards are online, and every file is on ${many(Math.min(state.cluster.copies, boards), 'board')}.`);
+    : `All ${boards} boards are online, and every file is on ${onBoards(Math.min(state.cluster.copies, boards), state.health.file_replicas)}.`);
   byId('strip').hidden = all.length === 0;
   say(byId('strip-text'), all.length ? `${word}: ${named(all[0].headline ?? all[0].text).split('. ')[0].replace(/\.$/, '')}${all.length > 1 ? `, and ${all.length - 1} more` : ''}.` : '');
   if (tone === 'bad' && byId('setup').hidden) byId('setup-done').hidden = true;

@@ -11,13 +11,13 @@ use roundel_test_support::namespace::{isolated, text};
 use roundel_test_support::wait;
 use serde_json::json;
 
-use super::small::{ALONE, KEY_P99, OBJECT_P99, measure_beside};
+use super::small::{ALONE, KEY_P99, OBJECT_P99, latencies, measure_beside};
 use super::transfer::{CPU, RATE, SOURCE_FILE_MB, back_up, write_source};
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::file::{
-    BUCKET, Cluster, Disk, GARAGE, MB, POLL, REPLICAS, REPLICATION_TIME_MAX, ROUNDEL, fill,
-    require_room,
+    BUCKET, Cluster, Disk, GARAGE, MB, POLL, REPLICAS, REPLICATION_TIME_MAX, ROUNDEL, disk_bytes,
+    fill, require_room,
 };
 use crate::goal::Goal;
 use crate::lan::catch_panic;
@@ -37,6 +37,7 @@ const COMMITS: (&str, &str) = ("ext4 commits per GiB", "");
 const FLUSHES: (&str, &str) = ("flushes per GiB", "");
 const WRITES: (&str, &str) = ("write requests per GiB", "");
 const RSYNC: &str = "rsync";
+const WITH_PUTS: &str = "roundel with small puts";
 /// Interval at which a disk that is being refilled is measured.
 const REFILL_POLL: Duration = Duration::from_millis(5);
 
@@ -65,10 +66,10 @@ pub const RESTIC_ROW: Row = Row {
 pub const REFILL_ROW: Row = Row {
     numbers: &[REFILL],
     name: "files: refilling a replaced board on slow storage",
-    run: |context| repeat(context, &[ROUNDEL, RSYNC], refill),
+    run: |context| repeat(context, &[ROUNDEL, RSYNC, WITH_PUTS], refill),
     goals: &[
         Goal::at_least(REFILL, RATE.0, 0.8, RSYNC).when_quiet(),
-        Goal::compare(REFILL, FLUSHES.0, RSYNC),
+        Goal::at_most(REFILL, FLUSHES.0, 2.0, RSYNC),
     ],
 };
 
@@ -228,7 +229,7 @@ fn refill(turn: &mut Turn<'_>) -> Result<(), Fault> {
             }
         });
     }
-    let mut cluster = turn.start()?;
+    let mut cluster = Cluster::start_on(turn.context, ROUNDEL, disks)?;
     for number in 0..files {
         (cluster.client(0)?).put(&number.to_string(), SOURCE_FILE_MB * MB)?;
     }
@@ -253,7 +254,15 @@ fn refill(turn: &mut Turn<'_>) -> Result<(), Fault> {
         has_blocks().then_some(()).ok_or(())
     })
     .map_err(|()| Fault::new("the new board receives no block"))?;
-    let empty = target.used_bytes()?;
+    if turn.system == WITH_PUTS {
+        let [_, keys] = latencies(&cluster, "beside-", true, turn.context.time)?;
+        let p99_ms = wait::median_and_p99(keys).1.as_secs_f64() * 1e3;
+        turn.figures.add(REFILL, WITH_PUTS, KEY_P99, p99_ms);
+        return Ok(());
+    }
+    // Some blocks have arrived by now.
+    let (used, ring) = (target.used_bytes()?, cluster.ring()?);
+    let empty = used.saturating_sub(disk_bytes(&data.join("store/large")));
     turn.measure(REFILL, mb, || {
         let start = Instant::now();
         wait::poll(REPLICATION_TIME_MAX, REFILL_POLL, || {

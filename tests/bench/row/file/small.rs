@@ -161,7 +161,7 @@ fn upload_until(context: &Context, cluster: &Cluster, is_done: &AtomicBool) -> R
 }
 
 /// Puts small objects and, if the system has them, keys in turn. Returns the latencies of each.
-fn latencies(
+pub(super) fn latencies(
     cluster: &Cluster,
     prefix: &str,
     has_keys: bool,

@@ -3,6 +3,8 @@
 
 # The last reading: UUID SERIAL REALLOCATED PENDING [SYMPTOM]. The UUID of a boot disk is `boot`.
 wear=/data/medium-wear
+# One physical sector of 4 KiB counts as eight.
+pending_max=8
 health_at=0 health_uuid='' smart_at=0 transfers='' has_undervoltage=''
 
 # Prints SERIAL REALLOCATED PENDING VERDICT from smartctl's output, or nothing if the disk has not answered.
@@ -28,6 +30,8 @@ record_smart() {
     local id serial reallocated pending symptom line
     read -r id serial reallocated pending symptom <$wear
     [ "$id $serial" = "${uuid:-boot} $1" ] || reallocated=- pending=- symptom=''
+    # A used disk may arrive in that state. NVMe has no reallocated sectors, and counts errors of the past.
+    [ "$2" = - ] || ! has_grown $pending_max "$3" || symptom='has many unreadable sectors'
     ! has_grown "$reallocated" "$2" || symptom='has a growing number of reallocated sectors'
     ! has_grown "$pending" "$3" || symptom='has a growing number of unreadable sectors'
     [ "${4:-}" != failed ] || symptom='has failed its own health assessment'
@@ -39,16 +43,14 @@ record_smart() {
     changed=yes
 }
 
-# read_smart DISK: fails if the disk is in standby.
+# read_smart DISK: does not ask for the power mode, because some adapters always answer that the disk sleeps.
 read_smart() {
     local type output reading
     # smartctl exits with 1 for a USB adapter that it does not know. Most of those implement SAT.
     for type in auto sat; do
-        output=$(timeout -s KILL 20 smartctl -d $type -n standby -i -H -A "/dev/$1")
+        output=$(timeout -s KILL 20 smartctl -d $type -i -H -A "/dev/$1")
         [ $? -eq 1 ] || break
     done
-    # It reports SLEEP for an adapter that rejects the query, so that counts as no answer.
-    case $output in *'is in STANDBY'*) return 1 ;; esac
     reading=$(echo "$output" | parse_smart | tr -cd 'A-Za-z0-9 -')
     # shellcheck disable=SC2086
     [ -z "$reading" ] || record_smart $reading
@@ -56,8 +58,8 @@ read_smart() {
     echo "SMART of $1 (reallocated, pending, assessment): ${reading:-unknown}" >/run/smart
 }
 
-# Some adapters wake their disk for any command, even the query for its power mode. So a reading that is
-# due waits for a minute in which the disk has transferred data.
+# A reading would wake a sleeping disk. So one that is due waits for a minute in which the disk has
+# transferred data.
 watch_health() {
     local disk="$card" before="$transfers" sectors_read sectors_written
     [ "$health_uuid" = "$uuid" ] || health_uuid=$uuid health_at=0 smart_at=0
@@ -71,7 +73,8 @@ watch_health() {
     read -r _ _ sectors_read _ _ _ sectors_written _ <"/sys/block/$disk/stat"
     transfers="$sectors_read $sectors_written"
     [ "$now" -ge $smart_at ] && [ "$transfers" != "$before" ] || return 0
-    if read_smart "$disk"; then smart_at=$((now + 86400)); else smart_at=$((now + 3600)); fi
+    read_smart "$disk"
+    smart_at=$((now + 86400))
 }
 
 health_problems() {

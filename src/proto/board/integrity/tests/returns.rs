@@ -103,7 +103,7 @@ fn full_board_gives_up_only_blocks_that_two_others_have() {
         [0, 1, 2].map(|it| items.contains_key(&block_key(it))),
         [false, true, false]
     );
-    assert_eq!(findings(&mut world, 0), [Finding::DiskFullForFiles]);
+    assert_eq!(world.board(0).cx.data.unwritable, []);
 }
 
 #[test]
