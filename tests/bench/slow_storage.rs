@@ -1,6 +1,6 @@
-//! Slow storage: delays every `fsync` and `fdatasync` of the servers, as an SD card does.
+//! Slow storage: delays every `fsync`, `fdatasync` and `syncfs` of the servers, as an SD card does.
 //!
-//! A seccomp filter reports these two calls to the benchmark, which lets each continue after the
+//! A seccomp filter reports these calls to the benchmark, which lets each continue after the
 //! delay (seccomp_unotify(2), Linux 5.19). Unlike a preloaded library this works for static
 //! programs, and unlike tracing it stops no other call. The servers are still direct children of
 //! the benchmark, so their CPU time and memory are measured as usual.
@@ -63,6 +63,7 @@ impl Listener {
         let number_offset = mem::offset_of!(libc::seccomp_data, nr) as u32;
         let mut filter = [
             instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, number_offset, 0),
+            instruction(jump_if_equal, libc::SYS_syncfs as u32, 3),
             instruction(jump_if_equal, libc::SYS_fsync as u32, 2),
             instruction(jump_if_equal, libc::SYS_fdatasync as u32, 1),
             instruction(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0),

@@ -133,6 +133,34 @@ fn small_card_joins_two_large_disks_and_catches_up_once_it_has_room() {
 }
 
 #[test]
+fn refilled_blocks_survive_a_power_cut_as_soon_as_the_board_has_joined() {
+    const BLOCKS: usize = 100;
+    isolated(|| {
+        let (mut ring, mut model) = (Ring::form(2, 1_024), FileModel::default());
+        create_bucket(ring.boards[0].client());
+        assert_eq!(
+            upload(&mut model, &ring.boards[0], 0, BLOCKS),
+            Outcome::Acknowledged
+        );
+        let old = ring.boards[1].call("get_node_state", json!({})).unwrap();
+        ring.crash(&[1]);
+        until("the old board is removed", TIME_MAX, || {
+            let removed = ring.boards[0].call("remove_node", json!({"node": old["hash"]}));
+            removed.map_err(|error| error.to_string())
+        });
+        ring.cards[1] = Card::new(1_024);
+        ring.restart(&[1]);
+        ring.crash(&[1, 0]);
+        let contents = |card: &Card| {
+            let files = block_files(&card.data()).into_iter();
+            Vec::from_iter(files.map(|it| fs::read(it).unwrap()))
+        };
+        let refilled = contents(&ring.cards[1]);
+        assert!(refilled.len() == BLOCKS && refilled == contents(&ring.cards[0]));
+    });
+}
+
+#[test]
 fn disk_without_inodes_refuses_files_but_not_keys() {
     isolated(|| {
         let temp = tempfile::tempdir().unwrap();

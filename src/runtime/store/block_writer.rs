@@ -9,8 +9,9 @@
 //! Each of the three steps costs a commit of the file system, so several blocks take them together
 //! (`block_group`).
 //!
-//! `syncfs` is not used: it waits for the files of other programs, and does nothing on some file
-//! systems.
+//! A refill on ext4 syncs the whole file system in each step, since every further `fsync` would
+//! flush the disk's cache again. An upload does not, because `syncfs` also waits for the files of
+//! other programs. On some other file systems it does nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -21,6 +22,8 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
+use nix::sys::statfs::{EXT4_SUPER_MAGIC, fstatfs};
+use nix::unistd::syncfs;
 use tokio::sync::mpsc::UnboundedSender;
 
 use roundel_base::integrity::{DiskEvent, Probe};
@@ -242,11 +245,13 @@ impl BlockWriter {
     /// Makes the files of several batches durable, and passes the batches to the committer.
     fn commit_group(&mut self, group: Vec<(StoreId, Batch, Result<Vec<Unsynced>, StoreError>)>) {
         let files = group.iter().flat_map(|it| it.2.iter().flatten());
-        let published = publish(&Vec::from_iter(files), &mut self.directories).map_err(refusal);
+        let is_patient = self.grouping.is_patient();
+        let published = publish(&Vec::from_iter(files), &mut self.directories, is_patient);
+        let published = published.map_err(refusal);
         for (id, mut batch, files) in group {
             match files.and(published.clone()) {
                 Ok(()) => {
-                    batch.patient = false;
+                    batch.patient = is_patient;
                     self.commit(id, batch);
                 }
                 Err(error) => {
@@ -349,7 +354,11 @@ impl BlockWriter {
 
 /// Syncs files and gives them their names, durably. After an error none counts as stored.
 /// The names of their directories become `durable` too.
-fn publish(files: &[&Unsynced], durable: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+fn publish(
+    files: &[&Unsynced],
+    durable: &mut BTreeSet<PathBuf>,
+    is_patient: bool,
+) -> io::Result<()> {
     let mut directories = BTreeSet::from_iter(files.iter().filter_map(|it| it.path.parent()));
     let new = Vec::from_iter(
         directories
@@ -358,18 +367,28 @@ fn publish(files: &[&Unsynced], durable: &mut BTreeSet<PathBuf>) -> io::Result<(
             .filter(|it| !durable.contains(*it)),
     );
     directories.extend(new.iter().filter_map(|it| it.parent()));
+    let is_on_ext4 =
+        |file: &&File| fstatfs(file).is_ok_and(|it| it.filesystem_type() == EXT4_SUPER_MAGIC);
+    let first = files.first().filter(|_| is_patient).map(|it| &it.file);
+    let file_system = first.filter(is_on_ext4);
     let steps = || {
         // Once all data is written, the first sync commits the metadata of every file.
         files
             .iter()
             .try_for_each(|it| large::write_back(&it.file, true))?;
-        concurrently(files, |it| it.file.sync_data())?;
+        match file_system {
+            Some(any) => syncfs(any)?,
+            None => concurrently(files, |it| it.file.sync_data())?,
+        }
         files
             .iter()
             .try_for_each(|it| fs::rename(&it.temporary, &it.path))?;
-        concurrently(&Vec::from_iter(directories), |it| {
-            File::open(it)?.sync_all()
-        })
+        match file_system {
+            Some(any) => Ok(syncfs(any)?),
+            None => concurrently(&Vec::from_iter(directories), |it| {
+                File::open(it)?.sync_all()
+            }),
+        }
     };
     steps().inspect_err(|_| {
         files

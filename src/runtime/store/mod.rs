@@ -285,11 +285,7 @@ impl Store {
         let (_, bytes) = group::size(&batch);
         let queued = self.commits.as_ref().is_some_and(|queue| {
             self.shared.commits_waiting.try_reserve(bytes)
-                && match batch
-                    .changes
-                    .iter()
-                    .any(|it| large::merged_by(it).is_some())
-                {
+                && match block_group::is_grouped(&batch) {
                     true => self.shared.blocks.send(Job::Write(id, batch)),
                     false => queue.send((id, batch)).is_ok(),
                 }

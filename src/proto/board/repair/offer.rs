@@ -179,14 +179,13 @@ impl Repair {
             return;
         };
         let key = pass.page[*position].key.clone();
-        // A full block is stored as a file. The receiver may wait for more to share its syncs.
-        let is_file = is_block(&key) && pass.page[*position].head.size >= Some(BLOCK_BYTES);
         let write = ReplicaWrite {
             operation,
             agreement: pass.view.agreement([&key.point()]),
             hint: false,
             taken: cx.is_accepted_elsewhere(&record.version),
-            patient: is_file && window_blocks(cx, pass) > WINDOW_BLOCKS,
+            // The receiver may wait for more blocks, so that they share its syncs.
+            patient: is_block(&key) && window_blocks(cx, pass) > WINDOW_BLOCKS,
             item: Item { key, record },
         };
         cx.send(peer, &Message::ReplicaWrite(write));

@@ -15,6 +15,9 @@ use crate::store::group;
 
 /// The smallest group after which the committer waits. A few clients never wait.
 const BATCHES_MIN: usize = 8;
+/// Bytes of a group that nobody waits for. A refill then commits the short last blocks of several
+/// files together. One value may be as large.
+const PATIENT_BYTES_MAX: usize = 256 * 1_024;
 /// Interval at which the queue is emptied. Waking for each batch would cost more processor time.
 const POLL_INTERVAL: Duration = Duration::from_micros(500);
 /// A commit that takes longer has mostly waited for the disk. It is then worth waiting as long
@@ -61,8 +64,12 @@ impl Gathered {
     /// Adds a batch. Returns it if it does not fit.
     fn add(&mut self, next: (StoreId, Batch)) -> Option<(StoreId, Batch)> {
         let (writes, bytes) = group::journal_size(&next.1);
-        let fits = self.writes + writes <= limit::COMMIT_WRITES_MAX
-            && self.bytes + bytes <= limit::COMMIT_BYTES_MAX;
+        let bytes_max = match self.is_urgent || !next.1.patient {
+            true => limit::COMMIT_BYTES_MAX,
+            false => PATIENT_BYTES_MAX,
+        };
+        let fits =
+            self.writes + writes <= limit::COMMIT_WRITES_MAX && self.bytes + bytes <= bytes_max;
         if !fits && !self.batches.is_empty() {
             return Some(next);
         }
