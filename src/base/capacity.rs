@@ -91,27 +91,42 @@ fn stored(boards: &[BoardSpace], copies: usize) -> (u64, Vec<u64>) {
         }
         (total, count) = (total.saturating_add(*bytes), count + 1);
     }
-    let (share, silent) = (total / count.max(1) as u64, boards.len() - levels.len());
-    let smaller = levels[count..].iter().map(|it| it.1);
+    let share = total / count.max(1) as u64;
+    let silent_full = boards.iter().filter_map(|it| it.last_full_bytes);
+    let silent_full = Vec::from_iter(silent_full.filter(|it| *it < share));
+    let silent = boards.len() - levels.len() - silent_full.len();
+    let smaller = levels[count..]
+        .iter()
+        .map(|it| it.1)
+        .chain(silent_full.clone());
     let all = smaller.chain(std::iter::repeat_n(share, count + silent));
     let mut by_replicas = fill(all, copies);
     let bytes = with_at_least(&by_replicas, 1);
-    // A silent board is taken to be one with room. It has a replica of its share of each kind.
+    // A full board has the files with the most replicas.
+    for mut lacking in silent_full {
+        for replicas in (1..=copies).rev() {
+            lacking -= take_replica(&mut by_replicas, replicas, lacking);
+        }
+    }
+    // Any other silent board has a replica of its share of each kind.
     for boards_left in (count + 1..=count + silent).rev() {
         for replicas in 1..=copies {
-            let holders = if replicas < copies {
-                boards_left
-            } else {
-                boards_left + levels.len() - count
-            };
-            let moved = scaled(by_replicas[replicas - 1], replicas.min(holders), holders);
-            by_replicas[replicas - 1] -= moved;
-            if let Some(fewer) = by_replicas[..replicas - 1].last_mut() {
-                *fewer = fewer.saturating_add(moved);
-            }
+            let holders = boards_left + (levels.len() - count) * usize::from(replicas == copies);
+            let lacking = scaled(by_replicas[replicas - 1], replicas.min(holders), holders);
+            take_replica(&mut by_replicas, replicas, lacking);
         }
     }
     (bytes, by_replicas)
+}
+
+/// Takes one replica from up to `bytes` of those with this many. Returns from how many bytes.
+fn take_replica(by_replicas: &mut [u64], replicas: usize, bytes: u64) -> u64 {
+    let bytes = bytes.min(by_replicas[replicas - 1]);
+    by_replicas[replicas - 1] -= bytes;
+    if let Some(fewer) = by_replicas[..replicas - 1].last_mut() {
+        *fewer = fewer.saturating_add(bytes);
+    }
+    bytes
 }
 
 fn scaled(bytes: u64, numerator: usize, denominator: usize) -> u64 {
@@ -135,6 +150,7 @@ mod tests {
             name: index.to_string(),
             usage: it.map(|(bytes, room_bytes)| StoreUsage { bytes, room_bytes }),
             is_full: it.is_some_and(|it| it.1 == 0),
+            last_full_bytes: None,
         };
         figures(boards.iter().enumerate().map(space).collect(), 3, 1)
     }
@@ -185,6 +201,15 @@ mod tests {
             (120, vec![0, 90, 30])
         );
         assert_eq!(of(&[Some((90, 9)), None]).bytes_by_replicas, [90, 0]);
+    }
+
+    #[test]
+    fn silent_card_is_not_taken_for_a_disk() {
+        let mut boards = of(&[Some((35, 9)), Some((35, 9)), None, None]).boards;
+        (boards[2].last_full_bytes, boards[3].last_full_bytes) = (Some(0), Some(5));
+        let files = figures(boards, 3, 1);
+        assert_eq!(files.usage.bytes, 35);
+        assert_eq!(files.bytes_by_replicas, [0, 35, 0]);
     }
 
     proptest! {

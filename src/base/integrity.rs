@@ -270,6 +270,8 @@ pub struct BoardSpace {
     pub usage: Option<StoreUsage>,
     /// The board takes no blocks.
     pub is_full: bool,
+    /// The bytes that a board which has not answered had when it last did, if it was full then.
+    pub last_full_bytes: Option<u64>,
 }
 
 /// How many replicas the files have. The figures follow from the space that each board uses.

@@ -272,7 +272,7 @@ pub const GENA_REQUESTS_MAX: usize = 64;
 /// Links to other boards held open at once.
 pub const LINKS_MAX: usize = 2 * ROSTER_MAX;
 /// Bytes that wait for a link to open or to drain: the blocks of uploads, reads and a handoff.
-pub const LINK_QUEUE_BYTES_MAX: usize = 40 * MESSAGE_BYTES_MAX;
+pub const LINK_QUEUE_BYTES_MAX: usize = 44 * MESSAGE_BYTES_MAX;
 /// Bytes of frames read before the other board has authenticated. Its two handshake messages fit
 /// many times.
 pub const HELLO_BYTES_MAX: usize = 64 * 1_024;
@@ -447,7 +447,7 @@ pub const MEMORY_DIRECTORY_BYTES_MIN: u64 = 16 * 1_024 * 1_024;
 pub const STORE_QUEUE_MAX: usize = 4 * OPERATIONS_MAX;
 /// Bytes of batches queued for the store before more are refused, so that a slow disk does not
 /// exhaust the board's memory.
-pub const STORE_QUEUE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
+pub const STORE_QUEUE_BYTES_MAX: usize = 72 * 1_024 * 1_024;
 
 /// Bytes of the code of a definition.
 pub const CODE_BYTES_MAX: usize = 64 * 1_024;

@@ -188,12 +188,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             next,
         ))
     } else if action.is_some() && !args.now {
-        if args.dismiss.is_some() && !args.client.json {
-            note("dismissed; nothing was deleted");
-        } else if args.resume && !args.client.json {
-            note(
-                "asked the board not to wait for its ring; `roundel status` says if it still does",
-            );
+        if let Some(text) = confirmation(&args).filter(|_| !args.client.json) {
+            note(&text);
         }
         Ok(())
     } else if state.has("damaged") || state.has("failed") {
@@ -212,6 +208,19 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         ))
     } else {
         Ok(())
+    }
+}
+
+/// Says what an action has done, if the table does not show that.
+fn confirmation(args: &Args) -> Option<String> {
+    let resumed =
+        "asked the board not to wait for its ring; `roundel status` says if it still does";
+    match args.file_replicas {
+        Some(count) => Some(format!(
+            "files with fewer than {count} replicas are now a problem"
+        )),
+        None if args.dismiss.is_some() => Some("dismissed; nothing was deleted".to_owned()),
+        None => args.resume.then(|| resumed.to_owned()),
     }
 }
 

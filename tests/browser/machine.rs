@@ -5,6 +5,7 @@ use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
 use crate::canned::{CannedBoard, CannedState};
+use crate::process::Ring;
 
 const LABEL: &str = "<img src=x>";
 
@@ -79,6 +80,28 @@ fn board_is_retired_after_a_question_and_no_view_probes_a_disk() {
         let probes = r#"return /_get_data_state"(?!,"params":\{"cached":true)/.test(sent)"#;
         assert_eq!(browser.run(probes), false);
         browser.assert_console_clean();
+    });
+}
+
+#[test]
+fn page_says_when_a_retired_board_has_left() {
+    exclusive(|| {
+        for own in [false, true] {
+            let (mut ring, browser) = (Ring::of(&["attic", "cellar"]), Browser::start());
+            browser.open(&ring.board(0).view("boards"));
+            browser.wait_for_text("#machines", "cellar");
+            browser.click("#retire-board");
+            browser.wait_for_text("#form-title", "Retire a board");
+            browser.run(&format!(
+                "const list = document.querySelector('#field-board');
+                 const isChosen = (it) => it.text.includes('this') === {own};
+                 list.value = [...list.options].find(isChosen).value"
+            ));
+            browser.click("#form-go");
+            browser.wait_for_text("#sure-title", if own { "attic" } else { "cellar" });
+            browser.click("#sure-go");
+            browser.wait_for_text("#notice-texts", "It has left the ring");
+        }
     });
 }
 

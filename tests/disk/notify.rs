@@ -133,7 +133,7 @@ fn loss_of_the_third_replica_is_sent_once_and_is_no_problem() {
     in_rings(&[3], |home, card, inbox| {
         let filler = card.path().join("filler");
         namespace::run("fallocate", &["-l", "300M", filler.to_str().unwrap()]);
-        inbox.expect("problem", "You need not do anything");
+        inbox.expect("notice", "You need not do anything");
         home.cli(1, &["status"]);
         assert_eq!(home.call(1, "get_health", json!({}))["problems"], json!([]));
         fs::remove_file(filler).unwrap();

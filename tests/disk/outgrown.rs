@@ -146,6 +146,13 @@ fn card_beside_three_disks_costs_no_replica() {
             shelf.home.call(3, "get_health", json!({}))["problems"],
             json!([])
         );
+
+        // The last of three disks gives the files back, with or without the card.
+        (1..3).for_each(|at| shelf.home.stop(at, Signal::SIGKILL));
+        shelf.home.wait_for_status(0, "Backups have stopped");
+        let key = json!({"scope": "read", "restore": true});
+        shelf.key = shelf.home.call(0, "make_s3_key", key);
+        shelf.restic(&["check", "--no-lock", "--read-data"]);
     });
 }
 

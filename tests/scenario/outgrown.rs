@@ -215,6 +215,10 @@ impl Shelf {
         let (size, board) = (self.size(), self.pick(&self.members.clone()));
         let kind = self.rng.random_range(0..8);
         println!("step {kind}, {size}, {board}; {}", self.describe());
+        if self.rng.random_bool(0.05) {
+            // After an idle time, a board needs another one to accept its next timestamp.
+            self.world.run_for(SECOND * 330);
+        }
         match kind {
             0 | 1 if self.members.len() < BOARDS_MAX => self.gain(|it| it.plug_in(size)),
             2 => self.gain(|it| {

@@ -130,6 +130,48 @@ fn wish_for_three_replicas_survives_a_restart_and_one_replica_is_always_a_proble
 }
 
 #[test]
+fn first_block_after_an_idle_time_is_stored_although_no_other_board_takes_it() {
+    for card_size in [1, 2] {
+        let mut shelf = Shelf::new(0, &[100, card_size]);
+        shelf.fill(2);
+        shelf.world.run_for(SECOND * 600);
+        let began = shelf.world.now;
+        upload(&mut shelf.world, 0, 10..11);
+        assert!(shelf.world.now.since(began) < SECOND);
+    }
+}
+
+#[test]
+fn removing_all_replicas_of_names_is_reported_frees_nothing_and_ends_when_they_return() {
+    for (disks, cards) in [(1, 3), (2, 3), (1, 4)] {
+        let sizes = [vec![100; disks], vec![0; cards]].concat();
+        let mut shelf = Shelf::new(0, &sizes);
+        shelf.fill(40);
+        shelf.settle();
+        let (world, cards) = (&mut shelf.world, disks..sizes.len());
+        cards.clone().for_each(|card| world.kill(card));
+        world.run_for(SECOND * 10);
+        for card in cards.clone() {
+            let id = world.nodes[card].id;
+            world.request(0, Call::Forget { id }).unwrap();
+        }
+        world.run_for(SECOND * 2_000);
+        assert!(list(world, 0, ("", ""), 100).unwrap().len() < 40);
+        assert!(format!("{:?}", problems(world, 0)).contains("RecordsLost"));
+        assert_eq!(blocks(world)[0], 40);
+        for card in cards {
+            world.start(card);
+            world.run_for(SECOND * 60);
+        }
+        assert_eq!(
+            list(world, 0, ("", ""), 100).unwrap().len(),
+            40,
+            "{sizes:?}"
+        );
+    }
+}
+
+#[test]
 fn owner_who_forbids_lone_writes_gets_no_file_with_one_replica() {
     let mut world = World::new(2);
     (world.refuses_alone, world.nodes[1].blocks_max) = (true, 2);

@@ -88,6 +88,12 @@ impl Circle {
         self.copies_from(self.index_of(point), copies)
     }
 
+    /// Returns whether all replicas of some range are among these boards.
+    pub(crate) fn has_range_within(&self, boards: &BTreeSet<Id>, copies: usize) -> bool {
+        let mut ranges = (0..self.points.len()).map(|index| self.copies_from(index, copies));
+        ranges.any(|replicas| replicas.iter().all(|id| boards.contains(id)))
+    }
+
     /// Returns the replicas of the range that ends at the point with this index.
     pub(super) fn copies_from(&self, index: usize, copies: usize) -> Vec<Id> {
         let copies = copies.min(self.boards.len());

@@ -318,32 +318,23 @@ impl View {
             .collect()
     }
 
-    /// Returns the boards that store a block in place of replicas without room, in order. There are
-    /// none in mode `partial`, where a reader would not know them.
+    /// Returns the boards that store a block in place of replicas without room, in order.
     pub(crate) fn overflow(&self, point: &Id) -> impl Iterator<Item = Id> {
         let circle = self.new.as_ref().unwrap_or(&self.old);
-        self.block_walk(circle, point).skip(self.copies)
+        circle.walk(point).skip(self.copies)
     }
 
     /// Like [`View::copy_sets`] for a block, which only a board that `has_room` can store. A
     /// set is smaller if there are few of them, and is left out if there is none.
     pub(crate) fn block_sets(&self, point: &Id, has_room: impl Fn(&Id) -> bool) -> CopySets {
-        let set = |circle| {
-            let boards = self.block_walk(circle, point).filter(&has_room);
+        let set = |circle: &Circle| {
+            let boards = circle.walk(point).filter(&has_room);
             Vec::from_iter(boards.take(self.copies))
         };
         let mut sets = Vec::from_iter([&self.old].into_iter().chain(&self.new).map(|it| set(it)));
         sets.retain(|it| !it.is_empty());
         sets.dedup();
         CopySets { sets }
-    }
-
-    fn block_walk(&self, circle: &Circle, point: &Id) -> impl Iterator<Item = Id> {
-        let reach = match self.ranks {
-            None => usize::MAX,
-            Some(_) => self.copies,
-        };
-        circle.walk(point).take(reach)
     }
 
     /// Returns whether the old boards in `answered` form a read quorum for every range.

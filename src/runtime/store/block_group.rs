@@ -20,7 +20,7 @@ const SYNC_TIME_MAX: Duration = Duration::from_millis(500);
 /// replicas through a gigabit port.
 const BLOCK_WAIT_MAX: Duration = Duration::from_millis(15);
 /// The same in a refill, whose sender continues only once the previous group has been committed.
-const PATIENT_WAIT_MAX: Duration = Duration::from_millis(60);
+const PATIENT_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// Returns whether a batch joins a group: it needs a file, or is a small block of a refill.
 pub(super) fn is_grouped(batch: &Batch) -> bool {

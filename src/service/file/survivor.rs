@@ -3,6 +3,8 @@
 //! Such a board serves every file that it has. But unless it has the mandate (`proto/board/pair`),
 //! the others may still accept writes, so its listings and its "not found" may omit a file. A sync
 //! program would then delete its own copy. Only clients that ask for those answers get them.
+//!
+//! The same holds for the boards that are left of a larger ring which has lost two.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -116,7 +118,7 @@ impl ServiceRing {
         }
     }
 
-    /// Reads a record from this board's store. Returns `None` if the reader must not get it.
+    /// Reads a record from the boards that are left. Returns `None` if the reader must not get it.
     async fn read_alone(&self, key: Key, fallback: &Fallback) -> Option<Result<Reply, CallError>> {
         let synced_ms = self.survivor_ms().await?;
         let page = PageRequest {
@@ -124,14 +126,19 @@ impl ServiceRing {
             after: Some(key::before(key::BUCKETS)),
             limit: 1,
         };
-        let Ok(Reply::Page { mut items, .. }) = self.0.board.call(Call::ListItems(page)).await
-        else {
-            return None;
+        let find = async |call| match self.0.board.call(call).await {
+            Ok(Reply::Page { mut items, .. }) => Some(items.pop().filter(|item| item.key == key)),
+            _ => None,
+        };
+        let item = match find(Call::ListItems(page.clone())).await? {
+            // In a larger ring, this board need not be a replica.
+            None => find(Call::ScanItems(page)).await?,
+            own => own,
         };
         if let Fallback::Degraded(cell) = fallback {
             cell.get_or_init(|| synced_ms);
         }
-        match items.pop().filter(|item| item.key == key) {
+        match item {
             Some(item) => Some(Ok(Reply::Value {
                 value: item.record.value?,
                 version: item.record.version,

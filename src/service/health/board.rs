@@ -183,6 +183,7 @@ impl Alert {
             (Some(HealthProblem::Data { finding, .. }), Subject::Board(board)) => {
                 return describe_finding(Some(&label(board)), finding);
             }
+            _ if self.kind == AlertKind::DiskSmall => false,
             (_, Subject::Board(board)) => *board == me && !self.text.starts_with(board),
             (source, _) => matches!(source, Some(HealthProblem::Unreached { .. })),
         };

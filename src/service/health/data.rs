@@ -51,10 +51,11 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
             counted(*count, "record")
         ),
         Finding::RecordsLost => format!(
-            "Part of the store of {board} was damaged or lost with its disk, and no other board is \
-             known to have had it all. Keys or files may be lost or outdated, and removed ones may \
-             have come back. If it runs from an old copy, put the original back. Otherwise run \
-             your backups again. For 30 days no space is freed, so that `roundel extract` can save \
+            "Part of the store of {board} was damaged or lost with its disk, or all replicas of \
+             some data were removed from the ring. Keys or files may be lost or outdated, and \
+             removed ones may have come back. If it runs from an old copy, put the original back. \
+             If you have removed several boards, plug them in again. Otherwise check your backups, \
+             and run them again. For 30 days no space is freed, so that `roundel extract` can save \
              what is left. Dismiss this with `roundel check --dismiss records`."
         ),
         Finding::FilesDamaged(count) => format!(

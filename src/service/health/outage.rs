@@ -33,6 +33,13 @@ pub(super) fn broken_repository(overview: &Overview) -> Option<Alert> {
     ))
 }
 
+/// Returns whether as many boards are offline as a key has replicas.
+fn has_lost_all_replicas(overview: &Overview) -> bool {
+    let members = overview.members.iter();
+    let offline = members.filter(|it| !it.alive && it.standing.is_storage_member());
+    (overview.cluster.as_ref()).is_some_and(|it| offline.count() >= it.copies.into())
+}
+
 /// Adds the alert of a ring that cannot list its files, or of a board that serves nothing.
 pub(super) fn add_alerts(report: &mut Report) {
     let overview = &report.overview;
@@ -71,6 +78,14 @@ pub(super) fn add_alerts(report: &mut Report) {
                 severity: Severity::Degraded,
                 ..of_ring(AlertKind::Repairing, text.into())
             }
+        }
+        Wait::Quorum if has_lost_all_replicas(overview) => {
+            let text = format!(
+                "{STOPPED}: some keys and names of files may be only on the boards that are \
+                 offline. Switch those on. If you remove them instead, such files are lost, even \
+                 if their content is on the other boards."
+            );
+            of_ring(AlertKind::Membership, text)
         }
         Wait::Quorum => {
             let text = format!(

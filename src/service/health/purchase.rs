@@ -2,6 +2,11 @@
 
 use roundel_base::capacity::{fill, with_at_least};
 use roundel_base::integrity::FileReplicas;
+use roundel_base::limit;
+
+/// The space that files leave free on a small disk.
+const UNUSED_BYTES: u64 =
+    limit::FREE_BYTES_PUT_MIN + limit::FREE_BYTES_BLOCK_EXTRA + limit::RESERVE_BYTES;
 
 /// The boards' space for files, the smallest first.
 pub(super) struct Disks<'a> {
@@ -82,8 +87,9 @@ impl<'a> Disks<'a> {
     }
 }
 
-/// Rounds up to one digit, as disks are sold: the file system takes a part of each.
-fn disk_size(bytes: u64) -> String {
+/// Returns the size of a disk with this much room, rounded up to one digit as disks are sold.
+fn disk_size(room_bytes: u64) -> String {
+    let bytes = room_bytes.saturating_add(UNUSED_BYTES);
     let step = 10_u64.pow(bytes.max(1).ilog10());
     decimal(bytes.div_ceil(step).saturating_mul(step))
 }

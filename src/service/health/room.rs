@@ -184,6 +184,7 @@ mod tests {
                 room_bytes: free << 30,
             }),
             is_full: it.is_some_and(|it| it.1 == 0),
+            last_full_bytes: None,
         };
         let files = figures(boards.iter().map(space).collect(), 3, 1);
         room.update(files, boards.iter().all(Option::is_some));

@@ -44,6 +44,7 @@ const SIGNS: [(&str, &str, Format); 9] = [
 #[serde(rename_all = "lowercase")]
 pub(super) enum Event {
     Problem,
+    Notice,
     Resolved,
     Test,
 }
@@ -53,6 +54,7 @@ impl Event {
     fn heading(self) -> (&'static str, u8, &'static str) {
         match self {
             Event::Problem => ("roundel needs you", 4, "warning"),
+            Event::Notice => ("roundel: for your information", 3, "information_source"),
             Event::Resolved => ("roundel: resolved", 3, "white_check_mark"),
             Event::Test => ("roundel: test", 3, "bell"),
         }

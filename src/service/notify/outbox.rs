@@ -191,11 +191,11 @@ impl Outbox {
                 covered.push((key.clone(), entry.is_open));
             }
         }
-        let is_alarm = covered.iter().any(|it| it.1);
-        let event = if is_alarm {
-            Event::Problem
-        } else {
-            Event::Resolved
+        let open = covered.iter().filter(|it| it.1);
+        let event = match open.map(|it| it.0.starts_with(NOTICE)).min() {
+            Some(false) => Event::Problem,
+            Some(true) => Event::Notice,
+            None => Event::Resolved,
         };
         Message {
             event,

@@ -1,6 +1,7 @@
 //! Handles the replies of replicas and decides an operation's next step.
 
 use super::*;
+use crate::board::context::DataEvent;
 
 /// Enough for an operation during which its coordinator and two replicas change their addresses.
 const RESENDS_MAX: u32 = 4;
@@ -214,7 +215,13 @@ impl Bucket {
                 tracing::debug!(copy = %from.short(), reason, "write refused");
                 operation.exposed -= 1;
                 operation.refusal = Some(reason);
-                writing.write.failed(&from)
+                let more = writing.write.failed(&from);
+                // The board's store has refused the block, so the board has accepted its timestamp.
+                if operation.is_block && from != cx.me {
+                    cx.notify(Notice::Data(DataEvent::BlockRefused(from)));
+                    self.on_stamp_accepted(cx, id);
+                }
+                more
             }
             WriteResult::Unknown => writing.write.failed(&from),
         };

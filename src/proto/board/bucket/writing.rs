@@ -129,7 +129,8 @@ impl Bucket {
         let has_remote = targets.iter().any(|target| target.to != cx.me);
         // A board that is alone in a larger ring can only acknowledge with consistency "one".
         let others = has_remote || (board_count > 1 && operation.consistency != Consistency::One);
-        let others = others && operation.lone.is_none();
+        // No other board will accept the timestamp of a block for which only this one has room.
+        let others = others && operation.lone.is_none() && (has_remote || !operation.is_block);
         for target in targets {
             if target.to == cx.me {
                 let stamp = item.record.version.stamp;

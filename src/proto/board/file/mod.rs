@@ -55,6 +55,8 @@ pub(super) struct Files {
     usage: usage::Survey,
     /// The result of the last survey, and its time.
     last_usage: Option<(Usage, Time)>,
+    /// The bytes on each board that was full when it last answered one.
+    full_boards: Table<Id, u64>,
     /// Extents that this board has written blocks of, but no record yet, with the time of the last
     /// block.
     uncommitted: BTreeMap<Extent, Time>,

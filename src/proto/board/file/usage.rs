@@ -113,7 +113,8 @@ impl Files {
             .offline_members()
             .into_iter()
             .chain(self.awaited.active(cx));
-        let mut replicas = summarise(cx, &survey.answers);
+        let boards = boards(cx, &survey.answers, &mut self.full_boards);
+        let mut replicas = summarise(cx, &survey.answers, boards);
         replicas.usage.freeing_waits_for = missing.map(|id| (id, cx.name_of(&id))).collect();
         self.last_usage = Some((replicas.usage.clone(), cx.now.time));
         for (call, wants_replicas) in survey.calls {
@@ -130,22 +131,37 @@ fn reply(replicas: FileReplicas, wants_replicas: bool) -> Reply {
     }
 }
 
-/// Returns the space on each storage member.
-fn boards(cx: &Context, answers: &Table<Id, StoreUsage>) -> Vec<BoardSpace> {
-    let space = |id: Id| BoardSpace {
-        name: cx.name_of(&id),
-        usage: answers.get(&id).copied(),
-        is_full: cx.data.without_room.contains(&id)
-            || answers.get(&id).is_some_and(|it| it.room_bytes == 0),
+/// Returns the space on each storage member, and updates the bytes of those that are full.
+fn boards(
+    cx: &Context,
+    answers: &Table<Id, StoreUsage>,
+    full: &mut Table<Id, u64>,
+) -> Vec<BoardSpace> {
+    full.retain(|id, _| cx.is_member(id) && !answers.contains_key(id));
+    let space = |id: Id| {
+        let (usage, last_full_bytes) = (answers.get(&id).copied(), full.get(&id).copied());
+        let is_full =
+            cx.data.without_room.contains(&id) || usage.is_some_and(|it| it.room_bytes == 0);
+        full.extend(usage.filter(|_| is_full).map(|it| (id, it.bytes)));
+        BoardSpace {
+            name: cx.name_of(&id),
+            usage,
+            is_full,
+            last_full_bytes,
+        }
     };
     cx.storage_members().map(space).collect()
 }
 
 /// Derives the ring's figures.
-fn summarise(cx: &Context, answers: &Table<Id, StoreUsage>) -> FileReplicas {
+fn summarise(
+    cx: &Context,
+    answers: &Table<Id, StoreUsage>,
+    boards: Vec<BoardSpace>,
+) -> FileReplicas {
     let copies = cx.roster.as_ref().map_or(1, |it| it.cluster().copies);
     let replicas_min = if cx.may_store_once() { 1 } else { 2 };
-    let mut files = capacity::figures(boards(cx, answers), copies.into(), replicas_min);
+    let mut files = capacity::figures(boards, copies.into(), replicas_min);
     let is_slow = |id: Id| cx.is_online(&id) && !answers.contains_key(&id);
     if files.usage.writable_bytes == 0 && cx.boards_with_room().any(is_slow) {
         // Only the full boards have answered in time, so the room is unknown.

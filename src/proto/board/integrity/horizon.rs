@@ -21,10 +21,10 @@
 //!
 //! Only a witness proves a removal. Any other replica that lacks a record may be blank or behind.
 
-use super::{Integrity, has_reports};
+use super::{Integrity, has_reports, replica_count};
 use crate::board::context::{AsideReason, Context, Phase, Rule};
 use roundel_base::id::Id;
-use roundel_base::integrity::Probe;
+use roundel_base::integrity::{Finding, Probe};
 use roundel_base::limit;
 use roundel_base::member::{Contact, Entry, Standing};
 use roundel_base::version::Stamp;
@@ -119,6 +119,7 @@ impl Integrity {
                     ledger.removed_meanwhile.insert(entry.id);
                 }
                 self.end_horizon(cx, &entry.id);
+                self.note_removal(cx, entry.id);
                 self.audit.request(cx);
             }
             Standing::Left => self.end_horizon(cx, &entry.id),
@@ -294,15 +295,24 @@ impl Integrity {
             .then(|| cut_off.map_or(IN_SYNC, |it| Stamp(it.since)))
     }
 
-    /// Returns the time up to which this board alone has every write of the ring, if it is a
-    /// complete replica of everything and some storage member is offline.
+    /// Returns the time up to which the online boards have every write of the ring, if some storage
+    /// member is offline and they have a complete replica of everything.
     pub(super) fn survivor_ms(&self, cx: &Context) -> Option<u64> {
+        let offline = cx.offline_storage_peers();
+        let is_repairing = |it: &(Id, Finding)| {
+            matches!(
+                it.1,
+                Finding::Repairing | Finding::Undecided | Finding::DiskFailed(_)
+            )
+        };
+        let has_every_range = !cx.is_partial()
+            && offline.len() < replica_count(cx)
+            && !self.all_findings(cx).iter().any(is_repairing);
         let is_complete = cx.phase == Phase::Joined
             && cx.standing_of(&cx.me) == Some(Standing::Member)
-            && cx.is_fully_replicated()
+            && (cx.is_fully_replicated() || has_every_range)
             && self.may_announce_sync(cx)
             && !cx.is_resyncing;
-        let offline = cx.offline_storage_peers();
         let oldest = offline.iter().map(|id| self.ledger.horizons.get(id)).min();
         let oldest = *oldest.flatten().filter(|it| is_complete && **it != VOID)?;
         Some(oldest.min(cx.clock.high_water()).wall_ms())

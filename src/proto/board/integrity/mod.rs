@@ -17,6 +17,7 @@
 //! | `evidence` | the problems and risks that follow from those reports |
 //! | `room` | which boards have no room for files, and whether the owner accepts that |
 //! | `shed` | a full board gives up blocks to make room for records |
+//! | `outage` | a removal while all replicas of some records are offline |
 //! | `size` | whether the ring has lost a board |
 //! | `scrub`, `audit` | verifies the local data; finds files with blocks that no board has |
 //! | `incomplete` | the files of which only the absent board of two has the content |
@@ -38,6 +39,7 @@ mod leave;
 mod ledger;
 mod lookup;
 mod loss;
+mod outage;
 mod report;
 mod room;
 mod scrub;

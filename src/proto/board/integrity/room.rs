@@ -58,13 +58,8 @@ pub(super) fn room_finding(cx: &Context) -> Finding {
         FileReplicaChoice::Three => replica_count(cx),
         FileReplicaChoice::Unset | FileReplicaChoice::Two => replica_count(cx).min(2),
     };
-    // Blocks do not overflow in mode `partial`, so only the other replicas count.
-    let with_room = match cx.is_partial() {
-        true => replica_count(cx).min(cx.storage_members().count()) - 1,
-        false => usize::MAX,
-    };
     let others = cx.boards_with_room().filter(|id| *id != cx.me);
-    match others.take(with_room).count() >= wanted {
+    match others.count() >= wanted {
         true => Finding::FullAsAccepted,
         false => Finding::DiskFullForFiles,
     }
@@ -82,10 +77,7 @@ pub(super) fn repair_overflow(cx: &mut Context) {
 pub(super) fn sole_replica_risk(cx: &Context) -> Option<Vec<Id>> {
     let full = cx.data.without_room.iter().filter(|id| **id != cx.me);
     let full: Vec<Id> = full.copied().collect();
-    let is_sole = match cx.is_partial() {
-        true => full.len() + 1 >= replica_count(cx).min(cx.storage_members().count()),
-        false => cx.boards_with_room().all(|id| id == cx.me),
-    };
+    let is_sole = cx.boards_with_room().all(|id| id == cx.me);
     (is_sole && !full.is_empty()).then_some(full)
 }
 

@@ -19,6 +19,8 @@ const COUNTED_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The disk is slow once the score has reached this, and until it is zero again.
 const SLOW_SCORE: Duration = Duration::from_secs(12);
 const SCORE_MAX: Duration = Duration::from_secs(30);
+/// The weight of a quick commit that had the disk to itself. Three of them end the problem.
+const QUICK_COMMIT: Duration = Duration::from_secs(10);
 
 /// The waits for this board's commits.
 #[derive(Debug, Default)]
@@ -34,8 +36,11 @@ impl Latency {
         let last = std::mem::replace(&mut self.last_commit, now);
         let wait = now.since(last.max(busy_since));
         if wait < LONG_WAIT {
-            // A commit that had the disk to itself says as much as a long wait does.
-            let weight = if busy_since > last { LONG_WAIT } else { wait };
+            let weight = if busy_since > last {
+                QUICK_COMMIT
+            } else {
+                wait
+            };
             self.score = self.score.saturating_sub(weight);
         } else if busy_since.since(last) < AWAKE_TIME_MIN {
             self.score = (self.score + wait.min(COUNTED_WAIT_MAX)).min(SCORE_MAX);
@@ -66,8 +71,8 @@ mod tests {
 
     #[test]
     fn disk_is_slow_after_three_long_waits_and_until_commits_are_quick_again() {
-        let commits = [(1, 4_000); 3].into_iter().chain([(1_000, 9); 6]);
-        let expected = [false, false, true, true, true, true, true, true, false];
+        let commits = [(1, 4_000); 9].into_iter().chain([(1_000, 9); 3]);
+        let expected = Vec::from_iter((0..12).map(|it| (2..11).contains(&it)));
         assert_eq!(verdicts(commits), expected);
     }
 

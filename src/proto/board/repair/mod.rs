@@ -81,7 +81,7 @@ const BLOCK_DISCOUNT: usize = 16;
 const WINDOW_BLOCKS: usize = 24;
 /// Blocks in flight while no client waits, from one board and from all that may refill the same
 /// board. They leave room for an upload in the queues of the link and of the receiver's store.
-const IDLE_WINDOW_BLOCKS: (usize, usize) = (56, 112);
+const IDLE_WINDOW_BLOCKS: (usize, usize) = (64, 128);
 /// A refused offer of blocks is repeated after this time, at most this often for one page. Another
 /// board is usually sending them, and a new pass would first offer all earlier pages again.
 const REOFFER_TIME: Duration = Duration::from_millis(250);

@@ -9,6 +9,9 @@ import { ask, edit, reveal } from './dialog.js';
 
 const POLL_MS = 1000;
 
+/** @type {(dest?: string) => Promise<string | undefined>} Returns why the board has not left. */
+const faultOf = async (dest) => (await poll('_get_erasure', dest))?.progress.fault;
+
 /**
  * Asks which board to retire.
  * @param {Board[]} boards
@@ -28,9 +31,10 @@ export function chooseRetiree(boards, self) {
  * @param {Board} board
  * @param {string} self
  */
-function confirmRetirement(board, self) {
+async function confirmRetirement(board, self) {
   const dest = board.hash === self ? undefined : board.hash;
-  ask(`Retire ${called(board)}?`, ['The other boards first check their data, which can take hours. The board then hands over what they lack, and leaves the ring. If they have no room for that, it stays.',
+  const fault = await faultOf(dest);
+  ask(`Retire ${called(board)}?`, [...fault ? [`The last attempt has failed: ${fault}.`] : [], 'The other boards first check their data, which can take hours. The board then hands over what they lack, and leaves the ring. If they have no room for that, it stays.',
     'With two boards left, your files have two replicas. With one, they have only one.'], 'Retire', async () => {
     await call('_retire_board', {}, dest);
     setTimeout(() => follow(board, dest));
@@ -42,8 +46,9 @@ function confirmRetirement(board, self) {
  * @param {Board} board
  */
 async function hasLeft(board) {
-  const cluster = await poll('get_cluster_state');
-  return Boolean(cluster) && !cluster.nodes.some((/** @type {Board} */ it) => it.hash === board.hash);
+  /** @type {Board[] | undefined} */
+  const members = (await poll('get_cluster_state'))?.cluster.nodes;
+  return members !== undefined && members.every((it) => it.hash !== board.hash);
 }
 
 /**
@@ -52,10 +57,10 @@ async function hasLeft(board) {
  * @param {string} [dest]
  */
 async function follow(board, dest) {
-  const status = make('p', { role: 'status' }, 'It is handing its data to the other boards. Leave it on until it is no longer listed under Boards. You may close this page.');
+  const status = make('p', { role: 'status' }, 'It is handing its data to the other boards. Leave it on until it is no longer listed under Boards. If you close this page and the board stays listed, choose Retire a board again to see why.');
   reveal(`Retiring ${called(board)}`, [status]);
   while (status.isConnected && byId('notice').hasAttribute('open')) {
-    const fault = (await poll('_get_erasure', dest))?.progress.fault;
+    const fault = await faultOf(dest);
     if (fault) {
       status.replaceWith(make('p', { class: 'fault', role: 'alert' }, `The board stays in the ring: ${fault}.`));
     } else if (await hasLeft(board)) {

@@ -54,6 +54,8 @@ export async function load() {
 
 /** Returns the number of bytes that can still be stored. */
 export const roomBytes = () => state?.room_bytes ?? Infinity;
+/** Returns whether that room is on one board only, in a ring of several. */
+export const isSingle = () => (state?.room_by_replicas?.length ?? 0) > 1 && roomBytes() > 0 && state?.room_by_replicas?.[0] === state?.writable_bytes;
 export const absentText = () => (isKnown ? 'No files are stored yet.' : 'This board cannot show its files now.');
 export const storedBytes = () => state?.bytes ?? 0;
 export const isLow = () => alerts.some((it) => it.kind === 'room_low' || it.kind === 'ring_full');
@@ -76,8 +78,8 @@ function lacksThird({ room_by_replicas: [, two = 0, three] = [], full_boards: fu
  * @param {FileState} now
  * @returns {(HTMLElement | string)[]}
  */
-function describeRoom({ room_bytes: room, writable_bytes: writable, limited_by: limit, room_by_replicas: [once = 0, two] = [] }) {
-  if (two !== undefined && once > 0 && once === writable) return [make('b', {}, bytes(room)), ' of room left, with one replica'];
+function describeRoom({ room_bytes: room, writable_bytes: writable, limited_by: limit }) {
+  if (isSingle()) return [make('b', {}, bytes(room)), ' of room left, with one replica'];
   return [make('b', {}, bytes(room)), ` of room left${limit ? `, limited by ${named(limit)}` : ''}`,
     ...(0.9 * writable > room ? [' · ', make('b', {}, bytes(writable - room)), ' more with one replica'] : [])];
 }

@@ -47,7 +47,7 @@ async function findStopped() {
 function room() {
   const left = space.roomBytes();
   if (left === Infinity) return [['', space.absentText()]];
-  return [[space.isLow() ? 'warn' : 'good', `${bytes(left)} left, ${bytes(space.storedBytes())} stored`]];
+  return [[space.isLow() || space.isSingle() ? 'warn' : 'good', `${bytes(left)} left${space.isSingle() ? ' with one replica' : ''}, ${bytes(space.storedBytes())} stored`]];
 }
 
 /** @returns {Fact[]} */
