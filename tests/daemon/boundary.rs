@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::process::{DEADLINE, assert_healthy, start_logging};
 
 /// Methods that break up the ring when they succeed, so they are called last.
-const LAST: [&str; 2] = ["set_private", "leave_ring"];
+const LAST: [&str; 3] = ["set_private", "leave_ring", "retire_board"];
 /// Limits of numbers and of lengths that no parameter's description states.
 const NUMBERS: [u64; 8] = [
     0,
@@ -173,12 +173,12 @@ fn boundary_parameters_get_result_or_error_with_reason() {
         let mut methods = Table::standard().methods().to_vec();
         methods.sort_by_key(|method| LAST.iter().position(|name| *name == method.name));
         for method in methods {
-            if LAST.contains(&method.name) {
+            if LAST[..2].contains(&method.name) {
                 boards.iter_mut().for_each(assert_healthy);
             }
             for (number, request) in requests(method).iter().enumerate() {
                 // One board leaves, and the other two remain a ring.
-                let board = &boards[if method.name == "leave_ring" {
+                let board = &boards[if LAST[1..].contains(&method.name) {
                     2
                 } else {
                     number % 3

@@ -108,6 +108,8 @@ pub struct World {
     pub ring_mode: RingMode,
     /// For each block that a board has dropped: that board, and the number of others that had it.
     pub block_drops: Vec<(usize, usize)>,
+    /// The number of file procedures so far, which seeds the next one.
+    pub task_count: u64,
     /// Number of batches whose commit has finished, including refused ones.
     pub commits: usize,
     /// Time for which a tombstone must have been confirmed before it is collected.
@@ -174,6 +176,7 @@ impl World {
             grace_time: limit::GRACE_TIME,
             ring_mode: RingMode::Full,
             block_drops: Vec::new(),
+            task_count: 0,
             commits: 0,
             tombstone_age: limit::TOMBSTONE_AGE,
             refuses_alone: false,

@@ -1,6 +1,5 @@
 //! Files in a ring: lists, offline boards, and when blocks are freed.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use roundel_base::call::{Call, Event};
@@ -31,12 +30,10 @@ pub fn run_with<T: 'static>(
     mut before: impl FnMut(&mut World, &Call),
     procedure: impl AsyncFnOnce(&Objects<TaskRing>) -> T + 'static,
 ) -> T {
-    static TASKS: AtomicU64 = AtomicU64::new(0);
-    let id = TASKS.fetch_add(1, Ordering::Relaxed);
-    let mut task = Task::new(
-        id,
-        move |objects, _| async move { procedure(&objects).await },
-    );
+    world.task_count += 1;
+    let mut task = Task::new(world.task_count, move |objects, _| async move {
+        procedure(&objects).await
+    });
     let (mut pending, deadline) = (Vec::new(), world.now + SECOND * 60);
     loop {
         if let Some(result) = task.poll(world.now) {

@@ -247,7 +247,7 @@ impl Shelf {
         // The figures do not show which blocks the full boards have in common.
         let unknown = match self.members.len() {
             ..=3 => 2 * full.iter().rev().nth(1).copied().unwrap_or(0),
-            _ => 2 + full.last().copied().unwrap_or(0),
+            _ => 2 + full.iter().rev().take(2).sum::<usize>(),
         };
         // The records of the files take some room too.
         let tolerance = 1 + holders.len() / 50 + unknown;

@@ -7,7 +7,7 @@ use roundel_base::item::Key;
 use roundel_base::object::key::is_block;
 use roundel_proto::object::ObjectError;
 
-use crate::driver::World;
+use crate::driver::{SMALL_BLOCK_BYTES, World};
 use crate::file::{blocks, get, list, put, run};
 use crate::outgrown::Shelf;
 use crate::{SECOND, all, formed, problems};
@@ -169,6 +169,38 @@ fn removing_all_replicas_of_names_is_reported_frees_nothing_and_ends_when_they_r
             "{sizes:?}"
         );
     }
+}
+
+#[test]
+fn boards_with_all_replicas_of_names_are_not_removed_automatically() {
+    let mut shelf = Shelf::new(0, &[100, 100, 100, 100, 0, 0, 0]);
+    shelf.fill(20);
+    shelf.settle();
+    let world = &mut shelf.world;
+    (4..7).for_each(|card| world.kill(card));
+    world.run_for(world.grace_time * 2);
+    let problems = format!("{:?}", problems(world, 0));
+    assert!(
+        problems.contains("giving_up: None, holders: 7"),
+        "{problems}"
+    );
+    // With one of them back, the others can go.
+    world.start(4);
+    world.run_for(world.grace_time * 2);
+    world.converge(&[0, 1, 2, 3, 4], SECOND * 60);
+    assert_eq!(list(world, 0, ("", ""), 100).unwrap().len(), 20);
+}
+
+#[test]
+fn offline_cards_are_not_taken_for_disks_by_a_board_that_was_never_asked() {
+    let mut shelf = Shelf::new(0, &[100, 100, 0, 0, 0]);
+    shelf.fill(20);
+    shelf.settle();
+    let world = &mut shelf.world;
+    (2..5).for_each(|card| world.kill(card));
+    world.run_for(SECOND * 10);
+    let blocks = replicas(world, 1).usage.bytes / SMALL_BLOCK_BYTES as u64;
+    assert_eq!(blocks, 20);
 }
 
 #[test]

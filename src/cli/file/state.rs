@@ -86,11 +86,8 @@ impl FileState {
             });
         }
         if !self.freeing_waits_for.is_empty() {
-            let text = format!(
-                "no space is freed until these boards return: {}; to stop waiting, run `roundel \
-                 nodes --forget ID`",
-                escaped(&self.freeing_waits_for.join(", "))
-            );
+            let boards = escaped(&self.freeing_waits_for.join(", "));
+            let text = format!("no space is freed until these boards return: {boards}");
             lines.push((Severity::Warning, text));
         }
         if !self.damaged_buckets.is_empty() {

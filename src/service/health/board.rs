@@ -5,6 +5,7 @@ use roundel_base::integrity::Finding;
 
 use super::alert::{Alert, AlertKind, Severity, Subject};
 use super::data::describe_finding;
+use super::outage;
 use super::text::describe_problem;
 
 /// The prefix of the keys of offline and removed boards.
@@ -61,6 +62,10 @@ pub(super) fn alerts(overview: &Overview) -> Vec<Alert> {
                     holders,
                 };
                 let mut alert = convert(&one, &me);
+                if giving_up.is_none() && outage::has_lost_all_replicas(overview) {
+                    alert.text = format!("{name} is offline. {}", outage::remedy(overview, name));
+                    alert.source = None;
+                }
                 if names.len() * 2 <= holders {
                     alert.severity = Severity::Degraded;
                 }

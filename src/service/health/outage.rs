@@ -18,6 +18,14 @@ pub(crate) fn reassurance(overview: &Overview) -> &'static str {
     counter(overview, COUNTER_MANDATED).map_or("", |_| " Backups go on with the other board.")
 }
 
+/// Returns what to do about an offline board. Its removal is advised only if that loses nothing.
+pub(crate) fn remedy(overview: &Overview, name: &str) -> String {
+    match has_lost_all_replicas(overview) {
+        true => "Check its power and cable.".to_owned(),
+        false => super::data::outage_remedy(name),
+    }
+}
+
 /// Returns the alert of a board that refuses snapshots of restic.
 pub(super) fn broken_repository(overview: &Overview) -> Option<Alert> {
     counter(
@@ -34,7 +42,7 @@ pub(super) fn broken_repository(overview: &Overview) -> Option<Alert> {
 }
 
 /// Returns whether as many boards are offline as a key has replicas.
-fn has_lost_all_replicas(overview: &Overview) -> bool {
+pub(super) fn has_lost_all_replicas(overview: &Overview) -> bool {
     let members = overview.members.iter();
     let offline = members.filter(|it| !it.alive && it.standing.is_storage_member());
     (overview.cluster.as_ref()).is_some_and(|it| offline.count() >= it.copies.into())
@@ -82,8 +90,8 @@ pub(super) fn add_alerts(report: &mut Report) {
         Wait::Quorum if has_lost_all_replicas(overview) => {
             let text = format!(
                 "{STOPPED}: some keys and names of files may be only on the boards that are \
-                 offline. Switch those on. If you remove them instead, such files are lost, even \
-                 if their content is on the other boards."
+                 offline. Switch those boards on. If you remove them instead, such files are lost, \
+                 even if their content is on the other boards."
             );
             of_ring(AlertKind::Membership, text)
         }

@@ -180,7 +180,7 @@ impl Notifier<'_> {
             " {data} has {} instead of {wanted}.",
             counted(left, "replica")
         );
-        text += &format!(" {}", outage_remedy(&name_of(member)));
+        text += &format!(" {}", outage_remedy(overview, &name_of(member)));
         text += crate::health::reassurance(overview);
         if overview.strong.trouble(Id::short).is_some() {
             text += " Strong keys and locks are unavailable until it is back.";

@@ -96,6 +96,9 @@ impl Files {
 
     /// Handles a board's answer, or `None` if it cannot answer.
     pub(super) fn on_usage(&mut self, cx: &mut Context, from: Id, usage: Option<StoreUsage>) {
+        if let Some(usage) = usage.filter(|_| cx.data.without_room.contains(&from)) {
+            self.full_boards.insert(from, usage.bytes);
+        }
         if self.usage.waiting.remove(&from) {
             self.usage.answers.extend(usage.map(|usage| (from, usage)));
             self.tick_usage(cx);

@@ -39,7 +39,7 @@ mod leave;
 mod ledger;
 mod lookup;
 mod loss;
-mod outage;
+pub(super) mod outage;
 mod report;
 mod room;
 mod scrub;

@@ -1,7 +1,7 @@
 //! In a ring of more than three, all replicas of a record can be offline together. For example, the
 //! owner unplugs three boards that had only SD cards, and removes them.
 //!
-//! This module notices that, in a ring with files.
+//! This module notices that, in a ring with files. No board is then removed automatically.
 //!
 //! The blocks of such files may be intact on the other boards. So a removal is reported as a loss,
 //! which keeps those blocks, and no board that stays is a witness for the offline ones. If they
@@ -17,7 +17,7 @@ use roundel_base::id::Id;
 use roundel_base::member::Standing;
 
 /// Returns the offline boards and the removed one, if some records have replicas only on them.
-fn only_holders(cx: &Context, removed: Id) -> Option<BTreeSet<Id>> {
+pub(in crate::board) fn only_holders(cx: &Context, removed: Id) -> Option<BTreeSet<Id>> {
     let (roster, copies) = (cx.roster.as_ref()?, replica_count(cx));
     let placed = roster
         .holders()

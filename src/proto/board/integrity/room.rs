@@ -15,6 +15,7 @@ use roundel_base::id::Id;
 use roundel_base::integrity::{Action, FileReplicaChoice, Finding, META_TWO_REPLICAS};
 use roundel_base::store::{Batch, Change};
 use roundel_wire::peer::Message;
+use roundel_wire::peer::file::FileMessage;
 use roundel_wire::peer::integrity::IntegrityMessage;
 
 /// The value of [`META_TWO_REPLICAS`] for [`FileReplicaChoice::Three`].
@@ -92,6 +93,11 @@ impl Integrity {
         let before = std::mem::replace(&mut cx.data.without_room, full);
         if before != cx.data.without_room {
             repair_overflow(cx);
+        }
+        // The ring's figures need the bytes on a full board while it is offline.
+        let newly_full = cx.data.without_room.iter().copied();
+        for id in Vec::from_iter(newly_full.filter(|id| *id != cx.me && !before.contains(id))) {
+            cx.send(&id, &Message::File(FileMessage::AskUsage));
         }
         for id in before {
             if cx.data.without_room.contains(&id) || !cx.is_online(&id) {

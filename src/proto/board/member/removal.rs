@@ -12,20 +12,19 @@
 
 use super::*;
 use crate::board::context::Rule;
+use crate::board::integrity::outage::only_holders;
 use roundel_base::call::RemovalProgress;
 
 /// Number of boards on each side of an offline board that vote in mode `partial`. Each of them
 /// knows all the others, because it knows twice as many boards on each side of itself.
 const ELECTORS_PER_SIDE: usize = limit::NEIGHBOURS_PER_SIDE / 2;
 
-/// Returns whether no block of a file is only on this offline board, as far as this one can tell.
+/// Returns whether no block of a file is only on this offline board, and no record only on offline
+/// boards, as far as this one can tell.
 fn is_dispensable(cx: &Context, board: &Id) -> bool {
+    let has_no_sole_block = (cx.data.dispensable.as_ref()).is_none_or(|it| it.contains(board));
     !cx.is_storage_member(board)
-        || cx
-            .data
-            .dispensable
-            .as_ref()
-            .is_none_or(|it| it.contains(board))
+        || (has_no_sole_block && only_holders(cx, *board).is_none())
         || !Rule::SoleHolderStays.is_enforced()
 }
 
@@ -167,6 +166,9 @@ impl Member {
         board: &Id,
     ) -> Option<RemovalProgress> {
         let offline = self.membership.absence.absent_for(cx.now.time, board)?;
+        if only_holders(cx, *board).is_some() {
+            return None;
+        }
         let (votes, needed) = self.removal_votes(cx, board);
         Some(RemovalProgress {
             after: cx.grace_time().saturating_sub(offline),

@@ -42,7 +42,7 @@ export function start() {
 }
 
 /** Returns what the boards know of their data. A probe would keep their disks awake while the page is open. */
-export const dataState = () => call('_get_data_state', { cached: true }).catch(() => null);
+export const dataState = () => poll('_get_data_state', undefined, { cached: true });
 
 async function load() {
   if (document.hidden || byId('check').offsetParent === null) return;

@@ -50,13 +50,13 @@ export async function call(method, params, dest, isDry) {
 
 const polled = [];
 
-/** Calls a method without parameters, in one batch with the others of this moment. Answers its
- * result, or null if the call fails. */
-export function poll(method, dest) {
+/** Calls a method in one batch with the others of this moment. Answers its result, or
+ * null if the call fails. */
+export function poll(method, dest, params) {
   return new Promise((resolve) => {
     // Another board may be slow to answer, and must not delay the rest.
-    if (dest) sendBatch([{ request: { method, dest, forward: true }, resolve }]);
-    else if (polled.push({ request: { method }, resolve }) === 1) setTimeout(() => sendBatch(polled.splice(0)));
+    if (dest) sendBatch([{ request: { method, params, dest, forward: true }, resolve }]);
+    else if (polled.push({ request: { method, params }, resolve }) === 1) setTimeout(() => sendBatch(polled.splice(0)));
   });
 }
 
