@@ -26,7 +26,7 @@ use crate::joining_campaign::{run_seeds, seeded_world_of};
 const BOARDS_MAX: usize = 6;
 const STEPS: usize = 10;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 0] = [];
+const SAVED_SEEDS: [u64; 1] = [4567];
 
 pub struct Shelf {
     pub world: World,
@@ -230,7 +230,10 @@ impl Shelf {
             _ => self.fill(size.min(20)),
         }
         self.settle();
-        let mut drops = self.world.block_drops.iter();
+        // The block of a refused upload is freed on every board. The last check reads all files.
+        let (holders, drops) = (self.holders(), self.world.block_drops.iter());
+        assert!(holders.len() >= self.files.len());
+        let mut drops = drops.filter(|it| holders.contains_key(&it.0));
         assert_eq!(drops.find(|it| it.1 < 3), None, "a drop with few replicas");
         self.check_figures();
     }
