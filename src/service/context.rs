@@ -43,6 +43,7 @@ pub struct CallContext {
     pub(super) source: Source,
     /// Set when a timer or trigger calls its method.
     pub(super) attempt: Option<Arc<Attempt>>,
+    pub(super) key_changes: crate::principal::KeyChanges,
 }
 
 /// One attempt to run the method of a timer or trigger.
@@ -59,6 +60,7 @@ impl From<&Principal> for CallContext {
         CallContext {
             is_awaited: principal.waits,
             token: principal.token,
+            key_changes: principal.key_changes.clone(),
             ..CallContext::of_client(principal.caller, principal.from)
         }
     }
@@ -79,6 +81,7 @@ impl From<Caller> for CallContext {
             is_awaited: true,
             rule: None,
             attempt: None,
+            key_changes: Default::default(),
             source: match caller {
                 // Until the forwarding board names the source, a caller with only the read scope
                 // counts as unauthenticated.

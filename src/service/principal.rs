@@ -5,6 +5,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use roundel_base::access::Caller;
 
@@ -21,6 +22,42 @@ pub struct Principal {
     /// The client's address.
     pub(super) from: IpAddr,
     pub(super) token: TokenLifetime,
+    pub(super) key_changes: KeyChanges,
+}
+
+/// The calls of one request that replace the cluster key. Such a call ends its own credentials and
+/// then waits for the other boards, and its caller must still learn the result.
+///
+/// It holds the number that are running, and whether one has just ended.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KeyChanges(Option<Arc<(AtomicUsize, AtomicBool)>>);
+
+impl KeyChanges {
+    /// Records nothing unless the request `is_revocable`.
+    pub(super) fn new(is_revocable: bool) -> Self {
+        KeyChanges(is_revocable.then(Arc::default))
+    }
+
+    pub(super) fn note_start(&self) {
+        if let Some((running, _)) = self.0.as_deref() {
+            running.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn note_end(&self) {
+        if let Some((running, has_ended)) = self.0.as_deref() {
+            has_ended.store(true, Ordering::Relaxed);
+            running.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether such a call is running, or has ended since the last time that this was
+    /// asked. The rest of a batch thus has a moment to finish, but cannot wait for events.
+    pub(super) fn postpone_revocation(&self) -> bool {
+        self.0.as_deref().is_some_and(|(running, has_ended)| {
+            running.load(Ordering::Relaxed) > 0 || has_ended.swap(false, Ordering::Relaxed)
+        })
+    }
 }
 
 /// The id and expiry of a request's token. The default is for a request without a token.

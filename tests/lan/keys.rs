@@ -406,3 +406,56 @@ fn slow_revocation_reports_its_success() {
     let again = lab.board(3).output(ROUNDEL, &words);
     assert!(again.contains("do not rely on this attempt"), "{again}");
 }
+
+#[test]
+fn slow_revocation_in_a_batch_or_in_bson_reports_its_success() {
+    for notation in ["json", "bson"] {
+        let lab = Lab::in_memory(ROUNDEL, "slowbatch", 3);
+        (0..3).for_each(|board| give_key(&lab, board, 1));
+        let (nodes, board) = (ring::form(&lab, 0..3), lab.board(0));
+        let key = data(&lab, 0).join("cluster.key").display().to_string();
+        let token = board.output(
+            ROUNDEL,
+            &[
+                "key",
+                "token",
+                "--scope",
+                "admin",
+                "--key",
+                &key,
+                "--node",
+                "127.0.0.1:38400",
+            ],
+        );
+        let token = token.split_whitespace().next().unwrap();
+        let call =
+            json!({"jsonrpc": "2.0", "id": 1, "method": "_revoke_node", "params": [nodes[2].id]});
+        let body = match notation {
+            "json" => json!([call]).to_string().into_bytes(),
+            _ => bson::doc! {"jsonrpc": "2.0", "id": 1, "method": "_revoke_node",
+            "params": [&nodes[2].id]}
+            .to_vec()
+            .unwrap(),
+        };
+        let file = lab.directory().join("request");
+        std::fs::write(&file, body).unwrap();
+        nodes[1..].iter().for_each(|node| node.set_paused(true));
+        let answer = board.output(
+            "curl",
+            &[
+                "-s",
+                "-H",
+                &format!("Authorization: Bearer {token}"),
+                "-H",
+                &format!("Content-Type: application/{notation}"),
+                "-H",
+                "Accept: application/json",
+                "--data-binary",
+                &format!("@{}", file.display()),
+                "http://127.0.0.1:38400/rpc",
+            ],
+        );
+        nodes[1..].iter().for_each(|node| node.set_paused(false));
+        assert!(answer.contains("\"result\""), "{notation}: {answer}");
+    }
+}

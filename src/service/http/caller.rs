@@ -219,6 +219,7 @@ impl Service {
         let member = has_document.then(|| notation.digest_member(&request.body));
         match (&fields.authorization, member.flatten()) {
             (None, None) if self.is_owner(request, fields) => Ok(Principal {
+                key_changes: Default::default(),
                 caller: Caller::Owner,
                 seal: None,
                 waits: true,
@@ -261,6 +262,7 @@ impl Service {
             },
         };
         Principal {
+            key_changes: Default::default(),
             caller,
             seal: None,
             waits: true,
@@ -296,6 +298,7 @@ impl Service {
         let replaced_key = keys.replaced(Some(presented.kid));
         match admission.admit(now, keyring, &presented, &head, digest) {
             Ok(signer) => Ok(Principal {
+                key_changes: Default::default(),
                 caller: replaced_key.map_or(Caller::Member, |_| Caller::Token(Scope::Write)),
                 seal: Some(Arc::new(Seal {
                     signer,
@@ -327,6 +330,7 @@ impl Service {
         }
         let (id, expires) = Token::lifetime(token);
         Ok(Principal {
+            key_changes: Default::default(),
             caller,
             seal: None,
             waits: true,

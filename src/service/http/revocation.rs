@@ -7,11 +7,10 @@ use roundel_base::access::Caller;
 use roundel_base::time::WallTime;
 use roundel_security::token::Token;
 
-use super::path::{JSON_RPC, RPC};
 use super::privacy::FEED;
 use crate::Service;
 use crate::exchange::Request;
-use crate::principal::is_forwarded;
+use crate::principal::{Principal, is_forwarded};
 use crate::stream::{BodyError, GRANT_PERIOD, Grant, PieceFuture, Pieces};
 
 pub(super) const REVOKED: &str =
@@ -62,7 +61,8 @@ pub(super) fn grant_of(service: &Service, request: &Request, caller: Caller) -> 
 }
 
 /// Returns once the credentials of a request that waits are no longer valid.
-pub(super) async fn until_revoked(service: &Service, request: &Request, caller: Caller) {
+pub(super) async fn until_revoked(service: &Service, request: &Request, principal: &Principal) {
+    let caller = principal.caller;
     let then = service.keys();
     loop {
         service.sleep(GRANT_PERIOD).await;
@@ -75,25 +75,10 @@ pub(super) async fn until_revoked(service: &Service, request: &Request, caller: 
             (None, Some(old), Some(new)) => new.find(&old.current.kid()).is_some(),
             _ => true,
         };
-        if !is_valid && !replaces_key(request) {
+        if !principal.key_changes.postpone_revocation() && !is_valid {
             return;
         }
     }
-}
-
-/// Returns whether a request is one call that replaces the cluster key. It ends its own credentials
-/// and then waits for the other boards, and its caller must still learn the result.
-fn replaces_key(request: &Request) -> bool {
-    #[derive(serde::Deserialize)]
-    struct Named {
-        method: String,
-    }
-    request.method == "POST"
-        && [RPC, JSON_RPC].contains(&request.target.as_str())
-        && serde_json::from_slice::<Named>(&request.body).is_ok_and(|call| {
-            ["revoke_node", "rotate_key", "confirm_cluster"]
-                .contains(&call.method.replace('-', "_").as_str())
-        })
 }
 
 /// Returns the grant of a request for the page's event stream, if that needs credentials.

@@ -14,6 +14,7 @@ use super::notation::Notation;
 use super::path::{CHALLENGE, CHORD, HOOK, JSON_RPC, RPC, is_file_path, is_page, kv_key};
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::front::Audience;
+use crate::principal::KeyChanges;
 use crate::principal::{Principal, Refusal, is_confidential, refuse};
 use crate::quota::has_credentials;
 use crate::rpc::{Dialect, RpcResponse};
@@ -100,13 +101,18 @@ impl Service {
         request: &Request,
         principal: &Principal,
     ) -> Result<Answer, Refusal> {
-        let work = std::pin::pin!(self.route_by_path(request, principal));
         // The owner's own paths end sessions, and never wait for events.
-        let answer = match has_credentials(principal.caller) && !is_page(&request.target) {
+        let is_revocable = has_credentials(principal.caller) && !is_page(&request.target);
+        let principal = &Principal {
+            key_changes: KeyChanges::new(is_revocable),
+            ..principal.clone()
+        };
+        let work = std::pin::pin!(self.route_by_path(request, principal));
+        let answer = match is_revocable {
             true => {
                 race(
                     work,
-                    super::revocation::until_revoked(self, request, principal.caller),
+                    super::revocation::until_revoked(self, request, principal),
                 )
                 .await
             }
@@ -324,7 +330,7 @@ impl Service {
         let principal = Principal {
             seal: None,
             waits: true,
-            ..*principal
+            ..principal.clone()
         };
         let body = query.request.as_bytes();
         http_answer(

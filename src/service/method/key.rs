@@ -26,6 +26,8 @@ const RESULT: &str = "{access, kid, epoch, previous?, next?, window_s, members, 
 
 /// Methods that take or return a secret.
 pub(super) const SECRET: [&str; 2] = ["make_join_code", "enter_join_code"];
+/// Methods that replace the cluster key.
+pub(super) const REPLACING: [&str; 3] = ["revoke_node", "rotate_key", "confirm_cluster"];
 
 /// The methods for the cluster key.
 pub(super) const METHODS: &[Method] = &[

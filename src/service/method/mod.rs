@@ -189,6 +189,11 @@ impl Method {
             )
     }
 
+    /// Returns whether the method may end the credentials of its own caller.
+    pub(crate) fn replaces_key(&self) -> bool {
+        key::REPLACING.contains(&self.name)
+    }
+
     /// Returns whether the method itself changes anything. A job does not: it calls other methods.
     pub(crate) fn changes(&self) -> bool {
         let is_read_only = matches!(

@@ -469,7 +469,11 @@ impl Service {
         let args = Args::bind(method, request)?;
         let is_dry = is_dry(method, &args, context);
         let run = || self.run_bound(method, &args, context);
-        self.run_audited(method, context, is_dry, run).await
+        let changes = method.replaces_key().then_some(&context.key_changes);
+        changes.inspect(|it| it.note_start());
+        let outcome = self.run_audited(method, context, is_dry, run).await;
+        changes.inspect(|it| it.note_end());
+        outcome
     }
 
     async fn run_bound(&self, method: &Method, args: &Args<'_>, context: &CallContext) -> Outcome {
