@@ -126,7 +126,7 @@
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | witnesses, disk probes, the scrub, evidence of health | `proto/board/integrity/` |
 //! | one board of two alone; the ring's address | `proto/board/pair/`; `service/failover/` |
-//! | the list of problems, and the verdict | `service/health/` |
+//! | the problems, their wording, and the verdict | `service/health/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |

@@ -8,13 +8,12 @@ use crate::id::Id;
 
 /// The counter in which an overview carries the [`Activity`], unless the board serves.
 const COUNTER: &str = "activity";
-/// The counter of the known boards that are running, but are refused or have another cluster key.
-pub const COUNTER_BOARDS_EXCLUDED: &str = "boards_excluded";
 
 /// The service state of a board.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Activity {
     /// The board serves keys and files.
+    #[default]
     Serves,
     /// The board cannot serve all keys and files, or is not admitted to its ring.
     Waits(Wait),

@@ -25,16 +25,8 @@ pub const META_TWO_REPLICAS: &str = "two_replicas";
 pub const META_LINEAGE: &str = "lineage";
 /// Meta name by which a store reports that it holds a previous store to take over.
 pub const META_PREVIOUS: &str = "previous";
-/// The counter of an overview that is present while that store belongs to another ring.
-pub const COUNTER_FOREIGN_STORE: &str = "previous_store_is_foreign";
 /// The file with the id and the name of a store's board.
 pub const BOARD_FILE: &str = "board";
-/// The counter by which an overview reports the bytes that all boards keep for a recovery.
-pub const COUNTER_KEPT_BYTES: &str = "kept_bytes";
-/// The counter of an overview that is present while the board's commits take seconds.
-pub const COUNTER_DISK_SLOW: &str = "disk_is_slow";
-/// The counter by which an overview reports how often a disk that is wearing out had damage.
-pub const COUNTER_DISK_WORN: &str = "disk_wear_finds";
 
 /// A state that a store has durably reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -217,9 +209,6 @@ pub enum Dismissal {
     /// A failed update of the board that receives the call. Its service keeps track of that.
     Update,
 }
-
-/// The counter of an overview that is present while a board refuses snapshots of restic.
-pub const COUNTER_BROKEN_REPOSITORIES: &str = "repositories_broken";
 
 /// The files of which a board has the record, but cannot get the content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

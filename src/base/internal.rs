@@ -26,6 +26,8 @@ pub enum InternalCall {
     Replicas,
     /// Answered by [`InternalReply::Pair`].
     Pair,
+    /// Answered by [`InternalReply::Status`].
+    Status,
     /// Answered by [`InternalReply::Incomplete`].
     Incomplete,
     /// Gives the waiting board of two the mandate.
@@ -56,6 +58,8 @@ pub enum InternalReply {
     Replicas(Box<FileReplicas>),
     /// The availability of the files in a ring of two.
     Pair(PairState),
+    /// What the board knows of itself besides its overview.
+    Status(Box<crate::status::BoardStatus>),
     /// The boards that take no part in the ring.
     Excluded(Vec<ExcludedBoard>),
     /// The other rings on the LAN, and the waiting boards of earlier releases.

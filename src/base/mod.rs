@@ -35,6 +35,7 @@ pub mod remark;
 mod renamed;
 pub mod rng;
 pub mod site;
+pub mod status;
 pub mod store;
 pub mod strong;
 pub mod sync;

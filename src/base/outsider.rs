@@ -7,9 +7,6 @@ use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;
 use crate::member::ClusterId;
 
-/// The counter of an overview that is present while another ring of this name is on the LAN.
-pub const COUNTER_OTHER_RINGS: &str = "other_rings";
-
 /// The outsiders that concern the owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outsiders {

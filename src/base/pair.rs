@@ -27,18 +27,6 @@ pub const NO_FAILOVER: &str = "token//no-failover";
 /// address, as a JSON string.
 pub const HOLDER: &str = "token//holder";
 
-/// The counter of an overview that is present while a mandated board serves the files alone.
-pub const COUNTER_MANDATED: &str = "pair_marked";
-/// The same while the boards decide about the mandate.
-pub const COUNTER_DECIDING: &str = "pair_deciding";
-/// The same while two boards that have both written alone compare their files.
-pub const COUNTER_COMPARING: &str = "pair_comparing";
-/// The same while the owner can give the mandate. It holds the time of the last sync, or 0.
-pub const COUNTER_WAITING: &str = "pair_waiting_since_ms";
-/// The same while a paired board could not tell a dead peer from a pulled cable. It holds the
-/// number of probes that the router has missed, or 0 if the boards have no common router.
-pub const COUNTER_ROUTER_MISSES: &str = "pair_router_misses";
-
 /// The reason why a board has the mandate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MandateCause {

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use serde::Serialize;
+use serde::ser::{Serialize, SerializeStruct, Serializer};
 
 use super::limit;
 
@@ -14,13 +14,13 @@ use super::limit;
 ///
 /// Anybody who may read the board's status can see it, so it never quotes the contents of a key
 /// file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The path of the affected file as it was given, or `None` if no file is involved.
     pub file: Option<String>,
     /// The line, counted from 1. `None` if it is unknown or the whole file is affected.
     pub line: Option<usize>,
-    /// A description of the problem.
+    /// A description of the problem. That of a script may begin with a label in square brackets.
     pub reason: String,
     /// A description of the fix; may be empty.
     pub remedy: String,
@@ -49,6 +49,39 @@ impl Problem {
             remedy: remedy.to_owned(),
         })
     }
+
+    /// Returns the code of a line that begins with `[CODE]` or `[CODE INSTANCE]`, and the instance,
+    /// which tells several problems of one code apart.
+    #[doc(hidden)]
+    pub fn label(&self) -> Option<(&str, &str)> {
+        let (label, _) = self.split_label()?;
+        Some(label.split_once(' ').unwrap_or((label, "")))
+    }
+
+    /// Returns the reason without its label.
+    #[doc(hidden)]
+    pub fn description(&self) -> &str {
+        self.split_label().map_or(&self.reason, |(_, rest)| rest)
+    }
+
+    fn split_label(&self) -> Option<(&str, &str)> {
+        let line = self
+            .reason
+            .strip_prefix('[')
+            .filter(|_| self.file.is_none());
+        line?.split_once("] ")
+    }
+}
+
+impl Serialize for Problem {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct("Problem", 4)?;
+        fields.serialize_field("file", &self.file)?;
+        fields.serialize_field("line", &self.line)?;
+        fields.serialize_field("reason", self.description())?;
+        fields.serialize_field("remedy", &self.remedy)?;
+        fields.end()
+    }
 }
 
 impl fmt::Display for Problem {
@@ -58,7 +91,7 @@ impl fmt::Display for Problem {
             (Some(file), None) => write!(f, "{file}: ")?,
             (None, _) => {}
         }
-        f.write_str(&self.reason)?;
+        f.write_str(self.description())?;
         if !self.remedy.is_empty() {
             write!(f, "; {}", self.remedy)?;
         }
@@ -100,6 +133,18 @@ mod tests {
         assert_eq!(problem.to_string(), "data: damaged; write it; anew");
         assert_eq!(Problem::from_line("boot: gone").unwrap().remedy, "");
         assert_eq!(Problem::from_line(" \n"), None);
+    }
+
+    #[test]
+    fn label_of_a_line_is_its_code_and_is_never_shown() {
+        let problem = Problem::from_line("[disk_cloned WD 2] it is [a] clone; unplug it").unwrap();
+        assert_eq!(problem.label(), Some(("disk_cloned", "WD 2")));
+        assert_eq!(problem.to_string(), "it is [a] clone; unplug it");
+        assert_eq!(serde_json::json!(problem)["reason"], "it is [a] clone");
+        assert_eq!(
+            Problem::of_file("a", None, "[table] is unknown", "").label(),
+            None
+        );
     }
 
     #[test]

@@ -69,10 +69,21 @@ impl System for Host {
 
     fn networks(&self) -> Vec<Prefix> {
         let interfaces = interface::list().unwrap_or_default().into_iter();
-        interfaces
-            .filter(|it| !it.loopback)
-            .flat_map(|it| it.addresses)
-            .collect()
+        let connected = interfaces.filter(|it| it.running && !it.loopback);
+        let mut networks = Vec::from_iter(connected.flat_map(|it| it.addresses));
+        if networks.iter().filter(|it| it.address.is_ipv4()).count() > 1 {
+            let routes = roundel_runtime::default_routes();
+            let rank = |it: &Prefix| routes.iter().position(|route| route.2 == it.address);
+            networks.sort_by_key(|it| rank(it).unwrap_or(usize::MAX));
+        }
+        networks
+    }
+
+    fn holds(&self, address: std::net::Ipv4Addr) -> Option<bool> {
+        match std::net::UdpSocket::bind((address, 0)) {
+            Ok(_) => Some(true),
+            Err(error) => (error.kind() == std::io::ErrorKind::AddrNotAvailable).then_some(false),
+        }
     }
 
     fn generate_key(&self) -> Option<Vec<u8>> {

@@ -180,7 +180,7 @@ pub(super) fn log_problems(problems: &[Problem]) {
         tracing::warn!(
             file = problem.file.as_deref(),
             line = problem.line,
-            reason = %problem.reason,
+            reason = %problem.description(),
             remedy = %problem.remedy,
             "problem at startup"
         );

@@ -35,7 +35,7 @@ fn source_for(to: IpAddr) -> Option<IpAddr> {
 }
 
 /// Lists the default routes: the interface, the gateway, and this machine's address towards it.
-pub(crate) fn default_routes() -> Vec<(String, IpAddr, IpAddr)> {
+pub fn default_routes() -> Vec<(String, IpAddr, IpAddr)> {
     let table = fs::read_to_string("/proc/net/route").unwrap_or_default();
     let route = |line: &str| {
         let [interface, "00000000", gateway, ..] = line.split('\t').collect::<Vec<_>>()[..] else {

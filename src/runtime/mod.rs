@@ -51,5 +51,7 @@ mod zmtp;
 pub mod zre;
 
 // Released names, kept for programs that use them.
-#[doc(hidden)]
 pub use self::executable as program;
+#[doc(hidden)]
+#[doc(hidden)]
+pub use gateway::default_routes;

@@ -22,9 +22,8 @@ use crate::method::{Args, Outcome, flag, shape::json};
 use crate::{Failure, Service};
 use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::{Call, LeaveMode, NodeState, Overview, Reply};
-use roundel_base::integrity::COUNTER_FOREIGN_STORE;
 use roundel_base::internal::InternalCall;
-use roundel_base::keys::COUNTER_AWAITS_ADMISSION;
+use roundel_base::status::BoardStatus;
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::Code;
 
@@ -72,16 +71,21 @@ struct Plan {
 impl Plan {
     /// `has_aside`: the board has set records aside. `storage` is `None` unless it runs the SD
     /// card image.
-    fn new(overview: &Overview, has_aside: bool, storage: Option<&Storage>) -> Self {
+    fn new(
+        overview: &Overview,
+        status: &BoardStatus,
+        has_aside: bool,
+        storage: Option<&Storage>,
+    ) -> Self {
         let counter = |name| overview.counters.iter().find(|it| it.0 == name);
         let others = overview.members.iter().filter(|it| it.id != overview.id);
         let mut holders = others.filter(|it| it.standing.is_storage_member());
         let has_holders = holders.clone().next().is_some();
         let has_receiver = holders.any(|it| it.alive);
         let is_shut_out = matches!(
-            Activity::of(&overview.counters),
+            status.activity,
             Activity::Out | Activity::Waits(Wait::Acceptance)
-        ) || (counter(COUNTER_AWAITS_ADMISSION).is_some() && !has_receiver);
+        ) || (status.admission.is_asking && !has_receiver);
         let is_stopped = overview.state == NodeState::Stop;
         let is_diskless = overview.health.store == "diskless";
         let mut plan = Plan {
@@ -102,7 +106,7 @@ impl Plan {
                 megabytes(bytes)
             )
         });
-        if has_aside || counter(COUNTER_FOREIGN_STORE).is_some() {
+        if has_aside || status.has_foreign_store {
             plan.discards = true;
             plan.warnings.push(NOT_HANDED_OVER.to_owned());
         }
@@ -262,7 +266,12 @@ impl<'a> Erasure<'a> {
         let aside = Call::Check(InternalCall::Aside(None));
         let aside = self.service.board.call(aside).await;
         let has_aside = matches!(aside, Ok(Reply::Page { items, .. }) if !items.is_empty());
-        Ok(Plan::new(&overview, has_aside, storage.as_ref()))
+        Ok(Plan::new(
+            &overview,
+            &self.service.status().await?,
+            has_aside,
+            storage.as_ref(),
+        ))
     }
 
     /// Takes the board up to the point at which its files may be deleted.

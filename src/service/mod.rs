@@ -106,10 +106,12 @@ pub use file::keep_histories;
 use roundel_base::call::{Call, CallError, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::mount::Mount;
 use roundel_base::problem::Problem;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt, seeded};
+use roundel_base::status::BoardStatus;
 use roundel_base::sync::lock;
 use roundel_proto::clock::lamport::Lamport;
 use roundel_proto::clock::vector::Vector;
@@ -318,6 +320,14 @@ impl Service {
         match self.board.call(Call::Overview).await? {
             Reply::Overview(overview) => Ok(overview),
             _ => Err(CallError::Internal("the board returned no overview".into())),
+        }
+    }
+
+    /// Returns the state of the board for which an overview has no field.
+    pub(crate) async fn status(&self) -> Result<BoardStatus, CallError> {
+        match self.board.call(Call::Check(InternalCall::Status)).await? {
+            Reply::Check(InternalReply::Status(status)) => Ok(*status),
+            _ => Err(CallError::Internal("the board returned no status".into())),
         }
     }
 

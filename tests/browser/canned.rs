@@ -68,9 +68,9 @@ impl CannedState {
     }
 
     /// Adds an alert that needs the owner, about a board.
-    pub fn alert(&mut self, kind: &str, subject: &str, text: &str) {
-        let alert = json!({"kind": kind, "subject": subject, "severity": "needs_you",
-            "text": text, "node": "07".repeat(32)});
+    pub fn alert(&mut self, kind: &str, action: &str, subject: &str, text: &str) {
+        let alert = json!({"kind": kind, "action": action, "subject": subject,
+            "severity": "needs_you", "text": text, "node": "07".repeat(32)});
         self.health["verdict"] = json!("needs_you");
         for (list, item) in [("alerts", alert), ("problems", json!(text))] {
             self.health[list].as_array_mut().expect("a list").push(item);

@@ -451,7 +451,12 @@ fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
                 "room_by_replicas": [1_000 * gb, 2_000 * gb, 0],
                 "accepts_two_replicas": is_accepted, "awaited": [], "damaged_buckets": []});
             if !is_accepted {
-                state.alert("disk_small", "attic", "Please give attic more storage.");
+                state.alert(
+                    "disk_small",
+                    "give_disk",
+                    "attic",
+                    "Please give attic more storage.",
+                );
             }
             let (canned, browser) = (CannedBoard::serve(state), Browser::start());
             browser.open(&format!("{}#/data/files", canned.page()));
@@ -503,8 +508,8 @@ fn problems_of_files_are_part_of_the_verdict() {
         state.files = json!({"raised": true, "bytes": 30_000_000_000_u64, "room_bytes": 200_000_000,
             "limited_by": "attic", "under_replicated_bytes": 5_000_000,
             "awaited": [{"id": "07".repeat(32), "name": MARKUP}], "damaged_buckets": ["photos"]});
-        state.alert("board_awaited", MARKUP, MARKUP);
-        state.alert("room_low", "", "Only 200 MB are left.");
+        state.alert("board_awaited", "remove_board", MARKUP, MARKUP);
+        state.alert("room_low", "make_room", "", "Only 200 MB are left.");
         let canned = CannedBoard::serve(state);
         let browser = Browser::start();
         browser.open(&canned.page());

@@ -71,7 +71,7 @@ fn unexpected_names_states_and_events_are_shown_as_text() {
         state.node(2)["standing"] = json!("diskless");
         state.node(3)["state"] = json!(HOSTILE);
         state.stats["store"] = json!("<b>melted</b>");
-        state.alert(HOSTILE, HOSTILE, HOSTILE);
+        state.alert(HOSTILE, HOSTILE, HOSTILE, HOSTILE);
         let node = state.node(1)["hash"].clone();
         state.events(&[
             json!({"number": 1, "uptime_ms": 5, "time_ms": null, "event": "eclipse",

@@ -411,7 +411,7 @@ async fn startup_problems_appear_in_state_stats_and_page() {
     let stats = served.result("get_node_stats", json!({})).await;
     assert_eq!(
         stats["problems"][0],
-        json!("/boot/roundel.toml, line 3: <b> is wrong; mend it")
+        json!("/boot/roundel.toml, line 3: <b> is wrong. Mend it.")
     );
     let (status, page) = served.get("/presentation").await;
     assert_eq!(status, 200);

@@ -202,7 +202,7 @@ fn start_script_problems_and_unopenable_log_are_reported() {
         let config = card.write("roundel.toml", "[log]\nfile = \"/nowhere/log\"\n");
         card.assert_start_fails(&["--config", &config]);
         let mut daemon = card.start_tolerant(&["--config", &config, "--problems", &found]);
-        assert_reported(&daemon, "data: it was damaged and is repaired; watch it");
+        assert_reported(&daemon, "data: it was damaged and is repaired");
         assert_reported(&daemon, "cannot open the log file /nowhere/log");
         assert_eq!(state(&daemon)["problems"][0]["remedy"], json!("watch it"));
         assert_healthy(&mut daemon);

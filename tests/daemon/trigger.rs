@@ -194,7 +194,7 @@ fn status_reports_queue_overflow() {
             put(board, "big", value.as_str());
             let problems = problems();
             problems
-                .contains("its queue was full")
+                .contains("Its queue was full")
                 .then_some(())
                 .ok_or(problems)
         });

@@ -176,6 +176,6 @@ fn stopped_backup_is_reported_until_more_than_a_lock_is_written() {
             !notify(home, 0, &["list"]).contains("overdue")
         });
         notify(home, 0, &["expect", "album", "3d"]);
-        inbox.expect("resolved", "the bucket album");
+        inbox.expect("resolved", "The backup of album is overdue");
     });
 }

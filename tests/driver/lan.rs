@@ -106,8 +106,8 @@ pub struct World {
     pub opened: usize,
     pub grace_time: Duration,
     pub ring_mode: RingMode,
-    /// For each block that a board has dropped: that board, and the number of others that had it.
-    pub block_drops: Vec<(usize, usize)>,
+    /// For each block that a board has dropped: its key, and the number of others that had it.
+    pub block_drops: Vec<(roundel_base::item::Key, usize)>,
     /// The number of file procedures so far, which seeds the next one.
     pub task_count: u64,
     /// Number of batches whose commit has finished, including refused ones.

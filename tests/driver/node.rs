@@ -226,7 +226,7 @@ impl World {
             {
                 let nodes = self.nodes.iter();
                 let holders = nodes.filter(|it| it.storage.items.contains_key(key));
-                self.block_drops.push((at, holders.count() - 1));
+                self.block_drops.push((key.clone(), holders.count() - 1));
             }
         }
     }

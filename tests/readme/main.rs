@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 44] = [
+const PAGES: [(&str, &str); 45] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -48,6 +48,7 @@ const PAGES: [(&str, &str); 44] = [
     page!("getting-started"),
     page!("web-page"),
     page!("upnp"),
+    page!("problems"),
     page!("media-server"),
     page!("json-rpc"),
     page!("http"),

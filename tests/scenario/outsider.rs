@@ -5,7 +5,7 @@ use roundel_base::call::{Call, Reply};
 use roundel_base::hint::{Hint, HintKind};
 use roundel_base::id::Id;
 use roundel_base::internal::{InternalCall, InternalReply};
-use roundel_base::outsider::{COUNTER_OTHER_RINGS, MergeStep, Outsiders};
+use roundel_base::outsider::{MergeStep, Outsiders};
 
 use crate::driver::World;
 use crate::joining::{run_searches, waiting};
@@ -32,7 +32,7 @@ fn outsiders(world: &mut World, at: usize) -> Outsiders {
 /// Returns the board that is named for each other ring, and the step.
 pub fn other_rings(world: &mut World, at: usize) -> Vec<(usize, MergeStep)> {
     let rings = outsiders(world, at).rings;
-    assert_eq!(world.counter(at, COUNTER_OTHER_RINGS), rings.len() as u64);
+    assert_eq!(world.counter(at, "other_rings"), rings.len() as u64);
     let index = |id| world.nodes.iter().position(|it| it.id == id).unwrap();
     Vec::from_iter(rings.iter().map(|it| (index(it.board), it.step)))
 }

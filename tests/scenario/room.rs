@@ -1,7 +1,7 @@
 //! Rings with unequal disks: a board without room for files, and the blocks that it should hold.
 
 use roundel_base::call::{Call, HealthProblem, LeaveMode, Risk};
-use roundel_base::integrity::{Action, COUNTER_DISK_WORN, FileReplicas, Finding};
+use roundel_base::integrity::{Action, FileReplicas, Finding};
 use roundel_base::internal::InternalCall;
 use roundel_base::item::Key;
 use roundel_base::object::key::is_block;
@@ -267,7 +267,7 @@ fn damaged_block_that_has_overflowed_is_replaced() {
         shelf.settle();
         assert!(shelf.world.nodes[board].storage.bad_blocks.is_empty());
         assert_eq!(shelf.holders().len(), 12);
-        assert!(shelf.world.counter(board, COUNTER_DISK_WORN) >= 11);
+        assert!(shelf.world.counter(board, "disk_wear_finds") >= 11);
     }
 }
 

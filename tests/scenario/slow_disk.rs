@@ -1,7 +1,5 @@
 //! Disks that work, but take seconds: one that spins up, and one that has become slow.
 
-use roundel_base::integrity::COUNTER_DISK_SLOW;
-
 use crate::file::{get, put};
 use crate::{SECOND, formed};
 
@@ -18,7 +16,7 @@ fn first_write_waits_for_disks_that_spin_up() {
             assert!(world.now >= awake_at);
             assert_eq!(get(&mut world, boards - 1, "note"), Ok(round));
         }
-        assert_eq!(world.counter(0, COUNTER_DISK_SLOW), 0);
+        assert_eq!(world.counter(0, "disk_is_slow"), 0);
     }
 }
 
@@ -31,9 +29,6 @@ fn only_the_slow_disk_of_two_is_named_and_only_while_it_is_slow() {
         for id in 0..12 {
             put(&mut world, 0, "pack", (id, 9_000)).unwrap();
         }
-        assert_eq!(
-            [0, 1].map(|it| world.counter(it, COUNTER_DISK_SLOW)),
-            expected
-        );
+        assert_eq!([0, 1].map(|it| world.counter(it, "disk_is_slow")), expected);
     }
 }

@@ -6,7 +6,7 @@
 //! | `world` | the rings of `tests/driver`, with a service on each board |
 //! | `line` | the connections between sites, in place of `front/site/net` |
 //! | `client` | HTTP and JSON-RPC requests |
-//! | `health` | a table of all problems, and the readers that must agree on them |
+//! | `health` | the catalogue of problems, and the readers that must agree on them |
 //! | `council`, `watch`, `copy`, `restore`, `notify` | the workloads, their faults and checks |
 
 #[path = "../driver/mod.rs"]

@@ -86,6 +86,19 @@ impl DeviceClient for Board {
     }
 }
 
+/// Decides whether a board reaches the receiver. All others do.
+pub fn set_route(board: Board, has_route: bool) {
+    outside(|it| it.unrouted = (!has_route).then_some(board));
+}
+
+/// Edits the ledger that a board has saved.
+pub fn edit_ledger(board: Board, edit: impl FnOnce(&str) -> String) {
+    outside(|it| {
+        let file = it.files.get_mut(&board).unwrap();
+        *file = edit(std::str::from_utf8(file).unwrap()).into();
+    });
+}
+
 pub fn take_messages() -> Vec<String> {
     outside(|it| std::mem::take(&mut it.messages))
 }

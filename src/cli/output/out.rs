@@ -26,7 +26,7 @@ pub struct Out {
 }
 
 /// Colours text with ANSI sequences, or leaves it unchanged if colours are off.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Paint {
     on: bool,
 }

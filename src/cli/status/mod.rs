@@ -14,7 +14,7 @@ use super::failure::Failure;
 use super::file::state::{self, FileState, Severity};
 use super::key::ring::JoinCodeState;
 use super::output::out::{Out, Paint, escaped, format_ms};
-use roundel_base::text::{counted, details};
+use roundel_base::text::counted;
 
 /// Arguments of `roundel status`.
 #[derive(Debug, clap::Args)]
@@ -77,7 +77,10 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         lines.splice(image + 1..image + 1, age_line(&mut client, out.paint).await);
     }
     if evidence.is_excluded {
-        lines.splice(1.., problem_lines(&stats, &evidence.alerts, out.paint));
+        lines.splice(
+            1..,
+            problem_lines(&stats.problems, &evidence.alerts, out.paint),
+        );
     }
     for line in lines {
         let width = if out.is_terminal {
@@ -144,6 +147,8 @@ struct KeyState {
 struct Alert {
     headline: String,
     advice: String,
+    /// The rest of the text. An earlier release sends only the whole.
+    explanation: Option<String>,
     text: String,
 }
 
@@ -256,30 +261,41 @@ fn status_lines(
         let text = "not set since power-on, so tokens with an expiry date are rejected";
         lines.push(format!("{:<15} {}", "Clock", paint.warn(text)));
     }
-    lines.extend(problem_lines(stats, &evidence.alerts, paint));
+    lines.extend(problem_lines(&stats.problems, &evidence.alerts, paint));
     lines
 }
 
+/// Returns the lines in which `status` shows the problems of a result of `get_health`.
+#[doc(hidden)]
+pub fn lines_of_health(health: &serde_json::Value) -> Vec<String> {
+    let alerts = Vec::deserialize(&health["alerts"]).unwrap_or_default();
+    problem_lines(&[], &alerts, Paint::default())
+}
+
 /// Gives each problem a line with its headline and advice, and one with any further details.
-fn problem_lines(stats: &NodeStats, alerts: &[Alert], paint: Paint) -> Vec<String> {
+fn problem_lines(texts: &[String], alerts: &[Alert], paint: Paint) -> Vec<String> {
     let mut values = Vec::new();
     for Alert {
         headline,
         advice,
+        explanation,
         text,
     } in alerts
     {
+        let Some(rest) = explanation else {
+            values.push(paint.bad(&escaped(text)));
+            continue;
+        };
         let headline = format!("{headline}.");
-        let rest = details(text, &format!("{headline} {advice}"));
         values.push(format!(
             "{} {}",
             paint.bad(&escaped(&headline)),
             escaped(advice)
         ));
-        values.extend((!rest.is_empty()).then(|| format!("Details: {}", escaped(&rest))));
+        values.extend((!rest.is_empty()).then(|| format!("Details: {}", escaped(rest))));
     }
     if alerts.is_empty() {
-        values.extend(stats.problems.iter().map(|text| paint.bad(&escaped(text))));
+        values.extend(texts.iter().map(|text| paint.bad(&escaped(text))));
     }
     if values.is_empty() {
         values.push(paint.good("none"));

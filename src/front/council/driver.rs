@@ -17,6 +17,7 @@ use roundel_service::{Failure, race};
 
 use super::CouncilDriver;
 use super::exchange::{Answer, Request};
+use super::problem::CouncilProblem;
 use super::state::Tables;
 use super::store::Loaded;
 use crate::machine::{Config, Council};
@@ -222,7 +223,7 @@ impl CouncilDriver<'_> {
         let (mut last, mut raised) = (None, BTreeSet::new());
         loop {
             let warnings = self.warnings();
-            let problems: Vec<String> = warnings.iter().map(|it| it.text.clone()).collect();
+            let problems: Vec<String> = warnings.iter().map(CouncilProblem::sentence).collect();
             let height =
                 self.with_driving(|driving| Some(driving.machine.as_ref()?.ledger()?.height()));
             let news = Some((height, problems.clone()));
@@ -234,7 +235,13 @@ impl CouncilDriver<'_> {
             informed.retain(|board| online.contains(board));
             let notify = |board: Id| {
                 let notice = Request::Notice(problems.clone(), !greeted.contains(&board));
-                async move { (board, self.ask_board(board, council, notice).await) }
+                let causes = (!warnings.is_empty()).then(|| Request::Causes(warnings.clone()));
+                async move {
+                    if let Some(causes) = causes {
+                        self.ask_board(board, council, causes).await;
+                    }
+                    (board, self.ask_board(board, council, notice).await)
+                }
             };
             for answer in join_all(online.difference(&informed).copied().map(notify)).await {
                 if let (board, Answer::Done) = answer {
@@ -243,13 +250,14 @@ impl CouncilDriver<'_> {
                 }
             }
             // A site that is ignored for a minute again and again raises one event.
-            raised.retain(|key: &String| {
-                key.starts_with("muted") || warnings.iter().any(|warning| warning.key == *key)
+            raised.retain(|old| {
+                matches!(old, CouncilProblem::Muted(_))
+                    || warnings.iter().any(|it| it.identity() == *old)
             });
             for warning in warnings {
-                if raised.insert(warning.key) {
+                if raised.insert(warning.identity()) {
                     self.service
-                        .raise_text_event("council", &warning.text)
+                        .raise_text_event("council", &warning.sentence())
                         .await;
                 }
             }

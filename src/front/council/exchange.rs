@@ -37,6 +37,8 @@ pub(super) enum Request {
     Report(Id, Links, Vec<(Id, Bytes)>),
     /// To the driving board, for a client.
     Query(Query),
+    /// From the driving board, before a notice: its problems. Earlier releases do not answer.
+    Causes(Vec<crate::problem::CouncilProblem>),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -111,6 +113,10 @@ impl CouncilDriver<'_> {
                 tables.reported.take_if(|_| needs_links);
                 self.state.changes.send_replace(());
                 self.state.arrivals.send_replace(());
+                Some(Answer::Done)
+            }
+            Request::Causes(causes) => {
+                self.tables().causes = causes;
                 Some(Answer::Done)
             }
             Request::Send(frames) => {

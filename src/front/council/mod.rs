@@ -14,7 +14,7 @@
 //! | `driver` | chooses the driving board, and runs the machine there |
 //! | `store` | the machine's rows in the strong keys |
 //! | `seat` | keeps the keys of the ring's seat current |
-//! | `report` | the result of `get_council`, and the problems for `status` |
+//! | `report`, `problem` | the result of `get_council`; the problems for `status` |
 //! | `entry`, `membership` | the JSON-RPC methods |
 //! | `decision` | waits for a change to be decided, and explains its outcome |
 //!
@@ -28,6 +28,8 @@ mod exchange;
 pub mod machine;
 mod membership;
 mod page;
+#[doc(hidden)]
+pub mod problem;
 mod report;
 mod seat;
 mod state;
@@ -44,7 +46,7 @@ use roundel_script::BoxFuture;
 use roundel_service::context::CallContext;
 use roundel_service::front::site::{Link, SiteLinks};
 use roundel_service::front::{FrontEnd, Resources};
-use roundel_service::health::{Alert, AlertKind, Subject};
+use roundel_service::health::Report;
 use roundel_service::method::{Args, CouncilMethod, Method, Outcome, Run};
 use roundel_service::program::to_json;
 use roundel_service::{Failure, Service, race};
@@ -71,11 +73,8 @@ impl FrontEnd for CouncilFrontEnd {
         CouncilDriver::of(service).answer_council_request(request)
     }
 
-    fn sentence_alerts(&self, service: &Service) -> Vec<Alert> {
-        let problems = CouncilDriver::of(service).problems().into_iter();
-        problems
-            .map(|text| Alert::of_sentence(AlertKind::Site, Subject::Ring, "", text))
-            .collect()
+    fn add_problems(&self, service: &Service, report: &mut Report) {
+        report.add_all(CouncilDriver::of(service).problems());
     }
 
     fn start(&self, service: Service, _: &Resources<'_>) -> Option<BoxFuture<'static, ()>> {

@@ -6,24 +6,17 @@ use serde_json::{Value, json};
 use roundel_base::id::Id;
 use roundel_base::time::Time;
 use roundel_service::front::site::SiteLinks;
+use roundel_service::health::Alert;
 use roundel_service::method::{Outcome, unexpected_reply};
 use roundel_service::program::to_json;
 
 use super::CouncilDriver;
 use super::exchange::{Answer, Query};
+use super::problem::{CouncilProblem, describe_sentence};
 use super::seat::board_ids;
 use super::state::Driving;
 use crate::machine::{Council, Ledger, Member, Motion, Problem, quorum};
 use crate::wire::Subject;
-
-/// A problem for the owner.
-pub(super) struct Warning {
-    /// Identifies the problem while its text changes.
-    pub(super) key: String,
-    pub(super) text: String,
-}
-
-const NEW_BOARDS: &str = "another member must run `roundel council admit SITE --as NAME`";
 
 impl CouncilDriver<'_> {
     /// Implements `get_council`.
@@ -38,17 +31,23 @@ impl CouncilDriver<'_> {
     }
 
     /// Returns the problems of the council, as the driving board has reported them.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        self.tables().problems.clone()
+    pub(crate) fn problems(&self) -> Vec<Alert> {
+        let tables = self.tables();
+        let describe =
+            |sentence: &String| match tables.causes.iter().find(|it| it.sentence() == *sentence) {
+                Some(problem) => problem.describe(),
+                None => describe_sentence(sentence),
+            };
+        tables.problems.iter().map(describe).collect()
     }
 
     /// Returns the problems that `status` shows, on the driving board.
-    pub(super) fn warnings(&self) -> Vec<Warning> {
+    pub(super) fn warnings(&self) -> Vec<CouncilProblem> {
         let (sites, now) = (&*self.sites, self.service.now().time);
         let mut warnings = self
             .with_driving(|driving| driving.warnings(sites, now))
             .unwrap_or_default();
-        warnings.retain(|warning| warning.key != "bottleneck");
+        warnings.retain(|warning| !matches!(warning, CouncilProblem::Bottleneck(_)));
         warnings
     }
 
@@ -72,7 +71,7 @@ impl CouncilDriver<'_> {
         let problems: Vec<_> = driving
             .warnings(sites, now)
             .into_iter()
-            .map(|warning| warning.text)
+            .map(|warning| warning.sentence())
             .collect();
         let (members, motions): (Vec<_>, Vec<_>) = ledger.map_or_else(Default::default, |ledger| {
             (
@@ -132,97 +131,38 @@ fn describe_motion(ledger: &Ledger, motion: &Motion) -> Value {
 }
 
 impl Driving {
-    fn warnings(&self, sites: &dyn SiteLinks, now: Time) -> Vec<Warning> {
+    fn warnings(&self, sites: &dyn SiteLinks, now: Time) -> Vec<CouncilProblem> {
         let machine = self.machine.iter();
         let problems = machine.clone().flat_map(|machine| machine.problems(now));
         let mut warnings: Vec<_> = problems.map(|problem| explain(&problem, sites)).collect();
-        if let Some(error) = &self.error {
-            warnings.push((
-                "store".into(),
-                format!("this site counts as offline, because {error}"),
+        warnings.extend(self.error.clone().map(CouncilProblem::StoreFails));
+        if let Some(machine) = machine.clone().find(|it| it.is_stalled()) {
+            let absent = machine.members().into_iter().filter(|it| it.is_absent);
+            warnings.push(CouncilProblem::Stalled(
+                absent.map(|it| it.name.to_string()).collect(),
             ));
         }
-        if let Some(machine) = machine.clone().find(|it| it.is_stalled()) {
-            let absent = machine
-                .members()
-                .into_iter()
-                .filter(|member| member.is_absent);
-            let absent: Vec<_> = absent.map(|member| member.name.to_string()).collect();
-            let text = format!(
-                "a change waits for the votes of {}; see `roundel site` there",
-                if absent.is_empty() {
-                    "other sites".into()
-                } else {
-                    absent.join(", ")
-                }
-            );
-            warnings.push(("stalled".into(), text));
-        }
-        if self.needs_motion {
-            let text = format!("this ring's boards have changed too often; {NEW_BOARDS}");
-            warnings.push(("boards".into(), text));
-        }
-        for other in sites.councils().iter().skip(1) {
-            let text = format!(
-                "a ring that has merged with this one was in the council {}; that membership \
-                 is inactive until this ring leaves its own",
-                other.id
-            );
-            warnings.push((other.id.to_string(), text));
-        }
-        let warning = |(key, text)| Warning {
-            key,
-            text: format!("council: {text}"),
-        };
-        warnings.into_iter().map(warning).collect()
+        warnings.extend(self.needs_motion.then_some(CouncilProblem::BoardsChanged));
+        let others = sites.councils().into_iter().skip(1);
+        warnings.extend(others.map(|it| CouncilProblem::Inactive(it.id.to_string())));
+        warnings
     }
 }
 
-/// Returns the key and the text of a problem.
-fn explain(problem: &Problem, sites: &dyn SiteLinks) -> (String, String) {
-    let text = match problem {
-        Problem::NoState => "this ring waits for the council's state; if it is new, a paired \
-                             member must run `roundel council admit`"
-            .to_owned(),
-        Problem::NoSeat | Problem::Unrecognised => format!(
-            "this site was dismissed, or none of the boards that sign for it is online; run \
-             `roundel council leave`, or {NEW_BOARDS}"
-        ),
-        Problem::Abstaining(blocks) => format!(
-            "this site may have lost the record of its votes, and does not vote for {blocks} more \
-             changes; if the others cannot decide without it, run `roundel council resume`"
-        ),
-        Problem::Fork(height) => format!(
-            "the members have signed conflicting decisions at height {height}, so this site has \
-             stopped; compare `roundel council list` with the other owners, and then run `roundel \
-             council resume` or `leave --force`"
-        ),
-        Problem::Lied(name) => {
-            let text = format!(
-                "site {name} has signed two conflicting messages, as if a copy of its SD card \
-                 were running; ask its owner, or run `roundel council dismiss {name}`"
-            );
-            return (format!("lied {name}"), text);
-        }
+fn explain(problem: &Problem, sites: &dyn SiteLinks) -> CouncilProblem {
+    match problem {
+        Problem::NoState => CouncilProblem::NoState,
+        Problem::NoSeat | Problem::Unrecognised => CouncilProblem::NoSeat,
+        Problem::Abstaining(blocks) => CouncilProblem::Abstaining((*blocks).into()),
+        Problem::Fork(height) => CouncilProblem::Fork(*height),
+        Problem::Lied(name) => CouncilProblem::Equivocated(name.to_string()),
         Problem::Muted(pairing) => {
             let site = sites
                 .paired()
                 .into_iter()
                 .find(|site| site.pairing == *pairing);
-            let name = site.as_ref().map(|site| site.name.as_str());
-            let text = format!(
-                "site {} has sent an invalid message, and is ignored for a minute; ask its owner \
-                 if this repeats",
-                name.unwrap_or("?")
-            );
-            return (format!("muted {pairing}"), text);
+            CouncilProblem::Muted(site.map_or("?".to_owned(), |site| site.name.to_string()))
         }
-        Problem::Bottleneck(name) => {
-            let text = format!(
-                "site {name} could cut this site off from other members; pair with one of them"
-            );
-            return ("bottleneck".to_owned(), text);
-        }
-    };
-    (format!("{:?}", std::mem::discriminant(problem)), text)
+        Problem::Bottleneck(name) => CouncilProblem::Bottleneck(name.to_string()),
+    }
 }

@@ -63,6 +63,8 @@ pub(super) struct Tables {
     pub(super) driver: Option<Id>,
     /// The problems for `status`, from the driving board.
     pub(super) problems: Vec<String>,
+    /// The same as values, unless that board runs an earlier release.
+    pub(super) causes: Vec<crate::problem::CouncilProblem>,
     /// The received frames of each link.
     pub(super) inbox: BTreeMap<Id, FrameQueue>,
     /// The board that last accepted this one's links, and those links.

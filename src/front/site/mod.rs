@@ -30,6 +30,8 @@ pub mod machine;
 mod method;
 pub mod net;
 mod pairing;
+#[doc(hidden)]
+pub mod problem;
 mod progress;
 mod report;
 mod request;
@@ -66,8 +68,8 @@ impl FrontEnd for SiteFrontEnd {
         }))
     }
 
-    fn add_alerts(&self, service: &Service, report: &mut Report) {
-        Sites::of(service).add_alerts(report);
+    fn add_problems(&self, service: &Service, report: &mut Report) {
+        Sites::of(service).add_problems(report);
     }
 
     fn start(&self, service: Service, resources: &Resources<'_>) -> Option<BoxFuture<'static, ()>> {

@@ -1,24 +1,21 @@
-//! Describes sites to their owner: the result of `get_sites`, and the problems for `status`.
-//!
-//! Anybody on the LAN may read `status`, so its problems name no file or address.
+//! Describes sites to their owner: the result of `get_sites`, and the problems that they have.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use roundel_base::access::Scope;
-use roundel_base::site::{
-    CopyProblem, CopyStatus, KEYS_MAX, OBJECTS_MAX, SITES_MAX, Share, SiteName,
-};
+use roundel_base::site::{CopyProblem, CopyStatus, SITES_MAX, Share};
 use roundel_base::text::counted;
-use roundel_base::time::{Now, WallTime};
-use roundel_service::health::{Alert, AlertKind, Report, Subject};
+use roundel_base::time::Now;
+use roundel_service::health::problem::{Access, Table};
+use roundel_service::health::{Alert, Report};
 
 use super::Sites;
 use super::definition::{Definitions, Route, Site, SiteCopy};
 use super::pairing::INVITATION_TIME_MAX;
+use super::problem::{CopyName, SiteProblem, own_problem, remote_problem};
 use super::state::{Pairing, Tables};
-use crate::machine::copy::HOLD_DAYS;
 
 /// A site without a link for this long is a problem.
 const UNLINKED_TIME_MAX: Duration = Duration::from_secs(30);
@@ -69,13 +66,12 @@ impl Sites<'_> {
         self.with_site_views(name).into_iter().flatten()
     }
 
-    pub(crate) fn add_alerts(&self, report: &mut Report) {
-        report.alerts.extend(self.problems());
-        let usage = (self.definitions().sites.len(), SITES_MAX);
-        report.alerts.extend(Alert::near_limit(
-            "sites",
-            usage,
-            "Remove unused ones under Sites.",
+    pub(crate) fn add_problems(&self, report: &mut Report) {
+        report.add_all(self.problems());
+        report.add_all(Access::near_limit(
+            Table::Sites,
+            self.definitions().sites.len(),
+            SITES_MAX,
         ));
         // The state of a site's copies is known only while it has a link.
         report
@@ -84,7 +80,14 @@ impl Sites<'_> {
     }
 
     pub(super) fn problems(&self) -> Vec<Alert> {
-        self.with_site_views(|view| view.problems()).concat()
+        let describe = |view: SiteView<'_>| {
+            Vec::from_iter(
+                view.problems()
+                    .iter()
+                    .map(|it| it.describe(&view.site.name)),
+            )
+        };
+        self.with_site_views(describe).concat()
     }
 }
 
@@ -127,7 +130,7 @@ impl SiteView<'_> {
             "offered": pairing.hello.as_ref().map_or(&[][..], |hello| &hello.shares),
             "copies": copies.collect::<Value>(),
             "remote_copies": remote.collect::<Value>(),
-            "problem": self.link_problem(true),
+            "problem": self.link_problem(),
         });
         extend(&mut row, self.summary());
         row
@@ -169,26 +172,34 @@ impl SiteView<'_> {
     }
 
     /// Describes why there is no link, and what to do.
-    fn link_problem(&self, is_detailed: bool) -> Option<String> {
+    fn link_problem(&self) -> Option<String> {
         let (site, pairing, name) = (self.site, self.pairing, &self.site.name);
-        let port = site
-            .addresses()
-            .first()
-            .map_or(self.port, |address| address.port);
-        let error = pairing.error.as_ref().or(pairing.error_elsewhere.as_ref());
-        let cause = error
-            .filter(|_| is_detailed)
-            .map(|error| format!(" ({error})"));
-        let remedy = match &site.route {
+        let state = match &site.route {
             _ if pairing.is_linked() => return None,
-            Route::Invited { time_ms, .. }
-                if !site.is_paired() && self.is_older(*time_ms, INVITATION_TIME_MAX) =>
-            {
+            _ if site.is_paired() => "has no link",
+            Route::Invited { time_ms, .. } if self.is_older(*time_ms, INVITATION_TIME_MAX) => {
                 return Some(format!(
                     "The invitation of site {name} has expired. Make a new one with `roundel site \
                      invite`, or remove the site."
                 ));
             }
+            _ => "has not used its invitation yet",
+        };
+        let error = pairing.error.as_ref().or(pairing.error_elsewhere.as_ref());
+        let cause = error.map(|error| format!(" ({error})")).unwrap_or_default();
+        Some(format!(
+            "Site {name} {state}{cause}. {}",
+            self.link_remedy()
+        ))
+    }
+
+    fn link_remedy(&self) -> String {
+        let (site, name) = (self.site, &self.site.name);
+        let port = site
+            .addresses()
+            .first()
+            .map_or(self.port, |address| address.port);
+        match &site.route {
             Route::Invited {
                 through: Some(server),
                 ..
@@ -203,15 +214,7 @@ impl SiteView<'_> {
                 "Check that its boards are on, that its router forwards TCP port {port} to one of \
                  them, and that its address is still right (`roundel site set {name} --reach`)."
             ),
-        };
-        let state = match site.is_paired() {
-            true => "has no link",
-            false => "has not used its invitation yet",
-        };
-        Some(format!(
-            "Site {name} {state}{}. {remedy}",
-            cause.unwrap_or_default()
-        ))
+        }
     }
 
     fn port_remedy(&self, port: u16) -> String {
@@ -262,37 +265,28 @@ impl SiteView<'_> {
         all.filter(|_| self.site.is_paired())
     }
 
-    fn problems(&self) -> Vec<Alert> {
+    fn problems(&self) -> Vec<SiteProblem> {
         let (name, pairing) = (&self.site.name, self.pairing);
-        let alert = |suffix: &str, text| {
-            let key = format!("site {name}{suffix}");
-            Alert::new(AlertKind::Site, Subject::Site(name.to_string()), key, text)
-        };
         let is_unlinked = self.now.time.since(pairing.unlinked_since()) >= UNLINKED_TIME_MAX;
-        let link = self
-            .link_problem(false)
-            .filter(|_| is_unlinked && self.site.is_paired());
-        let mut problems = Vec::from_iter(link.map(|text| alert("", text)));
-        for (progress, direction) in pairing.progress.iter().zip(["from", "to"]) {
+        let lacks_link = is_unlinked && !pairing.is_linked() && self.site.is_paired();
+        let mut problems =
+            Vec::from_iter(lacks_link.then(|| SiteProblem::Unlinked(self.link_remedy())));
+        for (progress, is_inbound) in pairing.progress.iter().zip([true, false]) {
             if !is_unlinked && progress.is_stalled(self.now.time) {
-                let text = format!(
-                    "Copying {direction} site {name} has made no progress for half an hour. See \
-                     `roundel site list`, and check the internet connection of both homes."
-                );
-                problems.push(alert(&format!(" {direction}"), text));
+                problems.push(SiteProblem::Stalled { is_inbound });
             }
         }
         for copy in self.sites.copies_of(name).filter(|copy| !copy.done) {
             let status = self.status(copy);
-            let subject = match copy.is_restore() {
-                true => format!("A restore from site {name}"),
-                false => format!("A copy of site {name}'s data"),
+            let copy_name = match copy.is_restore() {
+                true => CopyName::Restore(copy.id.to_string()),
+                false => CopyName::Kept(copy.id.to_string()),
             };
             let is_stale =
                 self.is_older(status.whole_at.unwrap_or(copy.time_ms), INCOMPLETE_TIME_MAX);
-            let problem = lasting(&status).map(|problem| own_problem(problem, copy, false));
-            let text = incomplete(&subject, &status, problem, is_stale);
-            problems.extend(text.map(|text| alert(&format!("/{}", copy.id), text)));
+            problems.extend(incomplete(copy_name, &status, is_stale, |it| {
+                own_problem(it, copy, false)
+            }));
         }
         let is_long_known = self.now.time.since(pairing.since) > INCOMPLETE_TIME_MAX;
         for share in self.watched_shares() {
@@ -302,55 +296,34 @@ impl SiteView<'_> {
                 .unwrap_or_default();
             let is_stale = (status.whole_at)
                 .map_or(is_long_known, |at| self.is_older(at, INCOMPLETE_TIME_MAX));
-            let problem = lasting(&status).map(|problem| remote_problem(problem, name, false));
-            let changed = status
-                .problem
-                .as_ref()
-                .filter(|problem| problem.changed_ms().is_some());
-            problems.extend(changed.map(|problem| {
-                alert(
-                    &format!("/{share} changed"),
-                    remote_problem(problem, name, false),
-                )
+            let changed_ms = status.problem.as_ref().and_then(CopyProblem::changed_ms);
+            problems.extend(changed_ms.map(|it| SiteProblem::Changed(share.clone(), it)));
+            let copy = CopyName::Remote(share.clone());
+            problems.extend(incomplete(copy, &status, is_stale, |it| {
+                remote_problem(it, name, false)
             }));
-            let subject = match share {
-                Share::Bucket(bucket) => format!("The copy of the bucket {bucket} at site {name}"),
-                Share::Keys(_) => format!("The copy of this ring's keys at site {name}"),
-            };
-            let text = incomplete(&subject, &status, problem, is_stale);
-            let mut alert = text.map(|text| alert(&format!("/{share}"), text));
-            if let (Some(alert), Share::Bucket(bucket)) = (&mut alert, share) {
-                alert.subject = Subject::Bucket(bucket.to_string());
-            }
-            problems.extend(alert);
         }
         problems
     }
 }
 
 /// Returns the problem of a copy, unless the next pass may well solve it.
-fn lasting(status: &CopyStatus) -> Option<&CopyProblem> {
-    status.problem.as_ref().filter(|it| !it.is_passing())
-}
-
 fn incomplete(
-    subject: &str,
+    copy: CopyName,
     status: &CopyStatus,
-    problem: Option<String>,
     is_stale: bool,
-) -> Option<String> {
-    let since = match status.whole_at {
-        Some(at) => format!("was last complete on {:.10}", WallTime(at).to_string()),
-        None => "has never been complete".to_owned(),
-    };
-    let is_held = matches!(status.problem, Some(CopyProblem::Held(_)));
-    match problem {
-        Some(problem) if is_held && !is_stale && (status.running || status.lacking == 0) => {
-            Some(format!("{subject} is held. {problem}"))
-        }
-        Some(problem) => Some(format!("{subject} is incomplete. {problem} It {since}.")),
-        None => is_stale.then(|| format!("{subject} {since}. See `roundel site list`.")),
-    }
+    describe: impl Fn(&CopyProblem) -> String,
+) -> Option<SiteProblem> {
+    let obstacle = status.problem.as_ref().filter(|it| !it.is_passing());
+    let is_held = matches!(obstacle, Some(CopyProblem::Held(_)))
+        && !is_stale
+        && (status.running || status.lacking == 0);
+    (obstacle.is_some() || is_stale).then(|| SiteProblem::Copy {
+        copy,
+        obstacle: obstacle.map(|it| (it.clone(), describe(it))),
+        whole_ms: status.whole_at,
+        is_held,
+    })
 }
 
 fn status_row(share: &Share, status: &CopyStatus, problem: Option<String>) -> Value {
@@ -365,125 +338,4 @@ fn extend(row: &mut Value, more: Value) {
     if let (Value::Object(row), Value::Object(more)) = (row, more) {
         row.extend(more);
     }
-}
-
-/// Describes the problem of a copy that this ring makes, with the remedy.
-fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: bool) -> String {
-    let (site, share) = (&copy.site, copy.origin.share().to_string());
-    // The other site chose this name, and the owner may paste the command into a shell.
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
-    let is_shown = is_detailed && share.chars().all(is_plain);
-    let share = if is_shown { &share } else { "SHARE" };
-    let keep = format!("roundel site keep {site} {share}");
-    if let Some(file) = large_file(problem, is_detailed) {
-        return match copy.is_restore() {
-            true => format!("{file} Add a larger disk."),
-            false => format!("{file} Raise the limit with `{keep} --max SIZE`, or add a disk."),
-        };
-    }
-    match problem {
-        CopyProblem::Held(count) => format!(
-            "Site {site} has removed or replaced {}, so much of the copy has now changed. \
-             The earlier files are kept for {HOLD_DAYS} days, and new ones still arrive while \
-             there is room. If its owner meant that, run `{keep} --accept-removals`, or with \
-             --normal if it happens regularly.",
-            counted(count, "file")
-        ),
-        CopyProblem::LimitReached => {
-            format!("The copy has reached its size limit. Raise it with `{keep} --max SIZE`.")
-        }
-        CopyProblem::DiskFull => {
-            "This ring's disks are too full for more. Remove files, or add a larger disk."
-                .to_owned()
-        }
-        CopyProblem::OtherRing => format!(
-            "Site {site} is now another ring, so the copy is left as it is. Once its owner has \
-             restored the data, run `{keep}`."
-        ),
-        CopyProblem::NotShared if copy.is_restore() => {
-            format!("Site {site} keeps no such copy. Check its name with `roundel site list`.")
-        }
-        CopyProblem::NotShared => {
-            format!("Site {site} does not share this. Ask its owner to run `roundel site share`.")
-        }
-        _ if *problem == CopyProblem::outdated_source() => format!(
-            "Site {site} continues with one board, which may be out of date. New files arrive, \
-             but edits and removals wait until its other board is back or removed."
-        ),
-        CopyProblem::Remote(reason) => format!("Site {site} could not answer: {reason}."),
-        CopyProblem::Local(reason) => format!("This ring could not store the copy: {reason}."),
-        other => common_problem(other, is_detailed),
-    }
-}
-
-/// Describes the problem of a copy that a site makes of this ring's share.
-fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> String {
-    let ask = |what: &str| format!("Ask the owner of site {site} to {what}.");
-    if let Some(file) = large_file(problem, is_detailed) {
-        return format!("{file} {}", ask("raise its size limit, or make room"));
-    } else if let Some(time_ms) = problem.changed_ms() {
-        return format!(
-            "Site {site} reports that much of its copy of this ring's data was replaced or \
-             removed. If you did not mean that, run `roundel site restore {site} SHARE --to BUCKET \
-             --as-of {}`, with the shared bucket and a new one. {}",
-            roundel_service::file::exact_time(time_ms),
-            ask("dismiss the warning once you have all your files")
-        );
-    }
-    match problem {
-        CopyProblem::Held(count) => format!(
-            "This ring has removed or replaced {}, so much of the copy has now changed. \
-             Site {site} keeps the earlier files for {HOLD_DAYS} days. An undo is such a change \
-             too, and only needs to be accepted. If you did not mean the change, \
-             undo it, or restore the copy into a new bucket. If the copy has history, add \
-             `--as-of` with a time before the change. Otherwise you get the latest content of \
-             each file: for the originals, also restore the old files (`--old`), and look in the \
-             folders that end in .before. {}",
-            counted(count, "file"),
-            ask("accept the change once you have all your files")
-        ),
-        CopyProblem::LimitReached => {
-            format!("The copy has reached its size limit. {}", ask("raise it"))
-        }
-        CopyProblem::DiskFull => format!("The disks there are too full. {}", ask("make room")),
-        CopyProblem::OtherRing => format!(
-            "The copy is of an earlier ring. Restore it with `roundel site restore`, unless you \
-             have, and share it again with `roundel site share`. {}",
-            ask("repeat `roundel site keep` afterwards")
-        ),
-        CopyProblem::NotShared => {
-            "This ring no longer shares it. Share it again with `roundel site share`.".to_owned()
-        }
-        _ if *problem == CopyProblem::outdated_source() => format!(
-            "Edits and removals wait until the other board is back or removed, because the copy \
-             may have newer files than this one. Before you remove it, fetch the copy with \
-             `roundel site restore {site} SHARE --to NEW_BUCKET`."
-        ),
-        CopyProblem::Remote(reason) => format!("This ring could not answer: {reason}."),
-        CopyProblem::Local(reason) => format!("Site {site} could not store the copy: {reason}."),
-        other => common_problem(other, is_detailed),
-    }
-}
-
-fn common_problem(problem: &CopyProblem, is_detailed: bool) -> String {
-    match problem {
-        CopyProblem::TooMany => format!(
-            "The share has more than {OBJECTS_MAX} files or {KEYS_MAX} keys. Split it into \
-             several shares."
-        ),
-        CopyProblem::Object(key) if is_detailed => {
-            format!("{key:?} cannot be read, or arrives damaged. Write it again at its source.")
-        }
-        CopyProblem::Object(_) => {
-            "A file arrives damaged; `roundel site list` names it.".to_owned()
-        }
-        _ => "The list of files is invalid. Update both rings.".to_owned(),
-    }
-}
-
-fn large_file(problem: &CopyProblem, is_detailed: bool) -> Option<String> {
-    problem.large_key().map(|key| match is_detailed {
-        true => format!("{key:?} is too large for the room that is left."),
-        false => "A file is too large; `roundel site list` names it.".to_owned(),
-    })
 }

@@ -149,7 +149,9 @@ impl Sites<'_> {
             let is_first = boards.first() == Some(&self.service.env().id);
             for problem in &problems {
                 if is_first && !known.contains(&problem.key) {
-                    self.service.raise_text_event("site", &problem.text).await;
+                    self.service
+                        .raise_text_event("site", &problem.wording.text())
+                        .await;
                 }
             }
             known = problems.into_iter().map(|it| it.key).collect();

@@ -95,6 +95,7 @@ fn is_allowed_when_out(call: &Call) -> bool {
             | Call::KeyState
             | Call::Pause
             | Call::AskIn
+            | Call::Check(InternalCall::Status)
             | Call::Check(InternalCall::Key(KeyCall::StartNewRing | KeyCall::Excluded))
     )
 }

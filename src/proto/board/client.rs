@@ -54,6 +54,11 @@ impl Board {
                 self.pair.advance(&mut self.cx);
                 Ok(Some(Reply::Check(InternalReply::Pair(self.cx.pair.state))))
             }
+            Call::Check(InternalCall::Status) => {
+                self.uplink.on_status_request(&mut self.cx);
+                let status = Box::new(self.status());
+                Ok(Some(Reply::Check(InternalReply::Status(status))))
+            }
             Call::Check(InternalCall::CarryOn) => {
                 self.pair.carry_on(&mut self.cx).map(|()| Some(Reply::Done))
             }

@@ -29,6 +29,7 @@
 //! `hello` runs the link handshake, and `identity` handles a cloned SD card. `key`, `code`,
 //! `rotation`, `owner`, `privacy`, `fingerprint` and `waiting` manage the cluster keys, pairing and
 //! access. `exclusion` handles former boards, and `activity` says what this board does now.
+//! `uplink` tells a lost connection from lost peers.
 //! `weight` decides which of two rings stays, and `outsider` handles rings that stay apart and
 //! boards of earlier releases. `routing`, `pointers` and `walk` maintain the ring pointers.
 //! `overview` builds the status report, and `outbox` holds the output queues, which `output`
@@ -85,6 +86,7 @@ mod routing;
 mod storage;
 mod survivor;
 mod tag;
+mod uplink;
 mod waiting;
 mod walk;
 mod weight;
@@ -165,6 +167,7 @@ pub struct Board {
     files: file::Files,
     integrity: integrity::Integrity,
     pair: pair::Pair,
+    uplink: uplink::UplinkWatch,
     program: program::ProgramReplica,
     /// The changed program, until the driver polls it.
     changed_program: Option<Arc<Program>>,
@@ -217,6 +220,7 @@ impl Board {
             changed_program: None,
             scheduler: schedule::Scheduling::new(me, now.time),
             routing: routing::Routing::new(me),
+            uplink: Default::default(),
             finger_next: 0,
         }
     }
@@ -448,6 +452,7 @@ impl Board {
                 Timer::Files => self.files.handle_timeout(&mut self.cx),
                 Timer::Integrity => self.integrity.advance(&mut self.cx),
                 Timer::Pair => self.pair.advance(&mut self.cx),
+                Timer::Uplink => self.uplink.advance(&mut self.cx),
                 Timer::Program => self.program.handle_timeout(&mut self.cx),
                 Timer::Schedule => self.scheduler.handle_timeout(&mut self.cx),
                 // Only a wake-up: `settle` loads the next page.
@@ -539,6 +544,7 @@ impl Board {
                     digest_before,
                     "liveness never changes the roster"
                 );
+                self.uplink.advance(&mut self.cx);
             }
             self.settle_ring();
             self.settle_fingerprint();

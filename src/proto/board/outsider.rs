@@ -22,7 +22,7 @@ use roundel_base::hint::Hint;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::ClusterId;
-use roundel_base::outsider::{COUNTER_OTHER_RINGS, MergeStep, OtherRing, Outsiders};
+use roundel_base::outsider::{MergeStep, OtherRing, Outsiders};
 use roundel_base::time::Time;
 use roundel_wire::peer::{Hello, PairingState};
 
@@ -160,9 +160,8 @@ impl Board {
             .filter(move |it| is_apart && self.is_recent(it.at) && !self.cx.is_member(&it.board))
     }
 
-    /// Returns the counter by which an overview reports other rings.
-    pub(super) fn other_rings_counter(&self) -> (&'static str, u64) {
-        (COUNTER_OTHER_RINGS, self.other_rings().count() as u64)
+    pub(super) fn other_ring_count(&self) -> usize {
+        self.other_rings().count()
     }
 
     /// Lists the other rings, and the waiting boards that need a warning.

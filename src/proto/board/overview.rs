@@ -8,6 +8,7 @@ use roundel_base::call::{
 };
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
+use roundel_base::status::BoardStatus;
 
 impl Board {
     /// Returns this board's log of the strong keys and the state to which it is applied, if it has
@@ -52,13 +53,7 @@ impl Board {
         counters.push(("link_bytes_waiting", self.links.waiting_bytes() as u64));
         counters.push(("marks_refused", self.fingerprint.refused()));
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
-        counters.extend(self.activity().counter());
-        counters.extend(self.waiting_counters());
-        counters.extend(self.pair.counter(&self.cx));
-        counters.extend(self.integrity.repository_counter());
-        counters.extend(self.integrity.kept_counter(&self.cx));
-        counters.extend(self.integrity.takeover_counter(&self.cx));
-        counters.extend(self.integrity.disk_counters());
+        counters.extend(self.status().counters());
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,
@@ -80,6 +75,21 @@ impl Board {
             strong: self.strong.voters_view(&self.cx),
             counters,
         }))
+    }
+
+    pub(super) fn status(&self) -> BoardStatus {
+        BoardStatus {
+            activity: self.activity(),
+            pair: self.cx.pair.state,
+            router_misses: self.pair.router_misses(&self.cx),
+            admission: self.admission_status(),
+            uplink: self.uplink.status(self.cx.now.time),
+            kept_bytes: self.integrity.kept_bytes(&self.cx),
+            has_broken_repository: self.integrity.has_broken_repository(),
+            has_foreign_store: self.integrity.has_foreign_store(&self.cx),
+            is_disk_slow: self.integrity.is_disk_slow(),
+            wear_count: self.integrity.wear_count(),
+        }
     }
 
     fn member_view(&self, id: &Id, standing: Standing) -> MemberView {

@@ -9,13 +9,17 @@ impl Board {
     /// Returns the next query about the router. [`Board::handle_router`] takes the reply.
     #[doc(hidden)]
     pub fn poll_router(&mut self) -> Option<RouterQuery> {
-        self.pair.watch.query.take()
+        let query = self.pair.watch.query.take();
+        let query = query.or_else(|| self.uplink.query.take())?;
+        self.uplink.note_query(self.cx.now.time, query);
+        Some(query)
     }
 
     /// Handles the reply to a query about the router.
     #[doc(hidden)]
     pub fn handle_router(&mut self, now: Now, reply: RouterReply) {
         self.cx.now = now;
+        self.uplink.on_reply(now.time, reply);
         self.pair.watch.on_reply(now.time, reply);
         self.pair.advance(&mut self.cx);
         self.settle();

@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use super::Board;
 use crate::keyring::JoinRequest;
-use roundel_base::activity::COUNTER_BOARDS_EXCLUDED;
 use roundel_base::id::Id;
-use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
 use roundel_base::limit;
+use roundel_base::status::Admission;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::{Hello, PairingState};
@@ -54,20 +53,18 @@ impl Board {
         self.cx.is_member(id) && !self.keys.is_unknown(id)
     }
 
-    /// Returns the counters by which an overview reports who waits.
-    pub(super) fn waiting_counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let closed = self.waiting.0.iter().filter(|(id, at)| {
+    /// Returns who waits, and who is kept out.
+    pub(super) fn admission_status(&self) -> Admission {
+        let mut closed = self.waiting.0.iter().filter(|(id, at)| {
             self.asks_to_join() && self.is_recent(**at) && !self.cx.is_online(id)
         });
-        let is_left_behind = closed.clone().any(|(id, _)| self.cx.is_member(id));
-        let counters = [
-            (COUNTER_AWAITS_ADMISSION, u64::from(closed.count() > 0)),
-            (COUNTER_LEFT_BEHIND, u64::from(is_left_behind)),
-            (COUNTER_BOARDS_WAITING, self.waiting_boards().count() as u64),
-            (COUNTER_BOARDS_EXCLUDED, self.running_outside_count() as u64),
-            self.other_rings_counter(),
-        ];
-        counters.into_iter().filter(|(_, count)| *count > 0)
+        Admission {
+            is_asking: closed.clone().next().is_some(),
+            is_left_behind: closed.any(|(id, _)| self.cx.is_member(id)),
+            waiting_count: self.waiting_boards().count(),
+            excluded_count: self.running_outside_count(),
+            other_ring_count: self.other_ring_count(),
+        }
     }
 
     pub(super) fn asks_to_join(&self) -> bool {

@@ -11,7 +11,7 @@
 //! (`proto/board/repair`), so any two operations share a replica.
 //!
 //! A block of a file never changes and needs no quorum, so it may *overflow*: if a replica has no
-//! room for it, the next board clockwise stores it instead ([`View::overflow`]).
+//! room for it, the next board clockwise stores it instead (`View::overflow`).
 
 mod circle;
 

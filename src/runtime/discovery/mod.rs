@@ -232,12 +232,12 @@ impl Discovery {
         lock(&self.shared).addresses.clone()
     }
 
-    /// Describes what keeps discovery from working, with its remedy.
+    /// Describes what keeps discovery from working, as a line for `Problem::from_line`.
     #[doc(hidden)]
     pub fn problem(&self) -> Option<String> {
-        let text = "Another program has exclusive use of UDP port 1900, which boards and UPnP \
-                    clients need to find this board. Stop that program; `roundel doctor` on this \
-                    board names it.";
+        let text = "[discovery_port_taken] Another program has exclusive use of UDP port 1900, \
+                    which boards and UPnP clients need to find this board; `roundel doctor` on \
+                    this board names it";
         lock(&self.shared).is_port_taken.then(|| text.to_owned())
     }
 

@@ -13,6 +13,8 @@ pub enum Topic {
     Health = 2,
     /// The owner's sessions.
     Sessions = 4,
+    /// Asks whether a board could hold the ring's address. It answers with its id, or with null.
+    Address = 5,
 }
 
 impl Topic {

@@ -43,7 +43,7 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Check(InternalCall::Key(KeyCall::RotateNow)) => "rotate_key",
         Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => "start_new_ring",
         Call::Check(InternalCall::Key(KeyCall::Excluded)) => "get_former_nodes",
-        Call::Check(InternalCall::Key(KeyCall::Outsiders)) => "get_health",
+        Call::Check(InternalCall::Key(KeyCall::Outsiders) | InternalCall::Status) => "get_health",
         Call::Check(_) => "check_data",
         Call::Pause
         | Call::File(_)

@@ -17,7 +17,8 @@ use roundel_base::time::WallTime;
 use roundel_base::version::Version;
 
 use crate::Service;
-use crate::health::{Alert, AlertKind, Report, Subject};
+use crate::health::Report;
+use crate::health::problem::Access;
 use crate::setting::{Setting, Table};
 
 pub use chain::{Chain, ChainError};
@@ -72,28 +73,20 @@ impl Imported {
         parsed.as_ref()?.1.clone()
     }
 
-    /// Adds the alert of a certificate that expires soon or has expired.
-    pub(crate) fn add_alerts(&self, service: &Service, report: &mut Report) {
+    /// Adds the problem of a certificate that expires soon or has expired.
+    pub(crate) fn add_problem(&self, service: &Service, report: &mut Report) {
         let Some(chain) = self.current() else { return };
-        let key = "certificate".to_owned();
         let lifetime_ms = chain.lifetime_s.saturating_mul(1_000);
-        let verb = match remaining_ms(service, &chain) {
-            None => return report.undecided.push(key),
-            Some(0) => "expired",
-            Some(left_ms) if left_ms <= WARNING_MS.min(lifetime_ms / 6) => "expires",
-            Some(_) => return,
-        };
-        let text = format!(
-            "The imported certificate {verb} on {}. Programs that check it cannot connect after \
-             that. Renew it, and run `roundel certificate import` again.",
-            date(&chain)
-        );
-        report.alerts.push(Alert::new(
-            AlertKind::CertificateExpires,
-            Subject::Ring,
-            key,
-            text,
-        ));
+        match remaining_ms(service, &chain) {
+            None => report.undecided.push("certificate".to_owned()),
+            Some(left_ms) if left_ms <= WARNING_MS.min(lifetime_ms / 6) => {
+                report.add(Access::Certificate {
+                    date: date(&chain),
+                    has_expired: left_ms == 0,
+                })
+            }
+            Some(_) => {}
+        }
     }
 }
 

@@ -4,6 +4,9 @@
 //! script `ring-address` sends the ARP packets (RFC 5227). It gets lines `MODE ADDRESS PEER...`,
 //! and drops the address when they stop. It reports `ADDRESS free` or `ADDRESS taken`.
 //!
+//! A board that has lost the address's network first offers the address to a peer. If the ring has
+//! to move to another network, it returns once the old one is back, unless the owner has confirmed.
+//!
 //! | Mode | The script |
 //! |---|---|
 //! | `probe` | only tests the address |
@@ -14,29 +17,39 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use roundel_base::call::Overview;
+use roundel_base::id::Id;
 use roundel_base::pair::Front;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_proto::ssdp::link::Prefix;
 
-use super::setting::{Automatic, Chosen, ring_host};
+use super::setting::{Automatic, Chosen, Holder, ring_host};
 use super::{BOARDS_MAX, Failover};
-use crate::health::{Alert, AlertKind, Report, Subject};
+use crate::Topic;
+use crate::health::Report;
+use crate::health::problem::Network;
 use crate::setting::Setting;
 
 /// An address is given up, or reported, once it has been unusable for this long.
 const UNUSABLE_TIME_MAX: Duration = Duration::from_secs(30);
 /// The highest addresses of a subnet are left to broadcasts, routers and access points.
 const SKIPPED: u32 = 3;
-const NO_ROUTER: &str = "The router is missing: this board has no address from it, so programs \
-    may not reach the ring. Check that the router is on and connected. The ring waits for it, and \
-    keeps its address.";
+/// An address that the ring has chosen is reported after this time, since it is usually replaced.
+const UNHELD_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// A board that is alone skips up to this many more, so that it is unlikely to take the address of
+/// another ring that is switched off.
+const SKIPPED_ALONE_MAX: u8 = 16;
 
 /// The search for an address.
 #[derive(Default)]
 pub(super) struct Search {
     /// The ring's address, and since when this board cannot use it.
     unusable: Option<(Ipv4Addr, Time)>,
+    /// The ring's address, and since when this board should hold it but does not.
+    unheld: Option<(Ipv4Addr, Time)>,
+    /// This board has offered the unusable address to its peers.
+    has_offered: bool,
     /// The number of candidates that were in use; `None` while there is no search.
     tried: Option<usize>,
 }
@@ -54,7 +67,8 @@ fn candidates(network: Prefix) -> Vec<Ipv4Addr> {
 }
 
 impl Failover<'_> {
-    /// Returns the IPv4 subnets that a card has got from a router. `None` if this is no card.
+    /// Returns the connected IPv4 subnets that a card has got from a router. `None` if this is no
+    /// card.
     pub(super) fn networks(&self) -> Option<Vec<Prefix>> {
         self.script_report()?;
         let mut networks = self.state.system.get()?.networks();
@@ -71,15 +85,23 @@ impl Failover<'_> {
     }
 
     /// Returns the line for the script if it has work, and the address to store if one was found.
-    /// `may_choose`: this board serves, and has the ring's settings.
+    /// `may_choose`: this board serves, and has the ring's settings. `is_wanted`: a ring without an
+    /// address should get one.
+    // Long function: the steps of the search share its inputs.
     pub(super) fn advance_address(
         &self,
         front: Front,
         overview: &Overview,
         may_choose: bool,
+        is_wanted: bool,
     ) -> Option<(String, Option<Automatic>)> {
         let (mut search, now) = (lock(&self.state.search), self.service.now().time);
         let before = std::mem::take(&mut *search);
+        let unheld = self
+            .ring_address()
+            .filter(|it| front == Front::Serving && self.lacks(*it));
+        search.unheld =
+            unheld.map(|it| before.unheld.filter(|old| old.0 == it).unwrap_or((it, now)));
         let mode = match front {
             Front::Serving => "serve",
             Front::Yielding if overview.cluster.is_some() => "yield",
@@ -97,25 +119,37 @@ impl Failover<'_> {
         let is_unusable = |it: &Ipv4Addr| is_replaced || !is_near(it) || self.reports(*it, "taken");
         let unusable = address.filter(|it| !networks.is_empty() && is_unusable(it));
         search.unusable = unusable.map(|it| (it, since.unwrap_or(now)));
+        search.has_offered = before.has_offered && search.unusable.is_some();
         let is_needed = match address {
             Some(_) => search
                 .unusable
                 .is_some_and(|it| now.since(it.1) >= UNUSABLE_TIME_MAX),
-            None => overview.members.len() > 1,
+            None => is_wanted,
         };
         let others = overview.members.iter().filter(|it| it.id != overview.id);
         let peers = others.filter_map(|it| it.endpoint.filter(|it| it.is_ipv4()));
         let peers = String::from_iter(peers.take(BOARDS_MAX).map(|it| format!(" {}", it.ip())));
-        if !(is_needed && may_choose) || Chosen::get(&program, "").is_some() {
-            return Some((format!("{mode} {}{peers}", address?), None));
+        let may_choose = may_choose && Chosen::get(&program, "").is_none();
+        let previous = Automatic::get(&program, "").and_then(|it| it.previous);
+        let network_of = |it: Ipv4Addr| networks.iter().position(|net| net.contains(it.into()));
+        if !(is_needed && may_choose) {
+            let [old, new] = [previous, address].map(|it| it.and_then(network_of));
+            let is_back = may_choose && old.is_some() && new.is_some() && old != new;
+            let restored = previous
+                .filter(|_| is_back)
+                .map(|it| Automatic::new(it, None));
+            return Some((format!("{mode} {}{peers}", address?), restored));
         }
         // The old network may be back.
-        let previous = Automatic::get(&program, "").and_then(|it| it.previous);
         let mut all = Vec::from_iter(previous.filter(is_near));
-        let own = networks
-            .iter()
-            .min_by_key(|it| it.address != overview.endpoint.ip());
-        all.extend(own.into_iter().flat_map(|it| candidates(*it)));
+        let own = networks.get(address.and_then(network_of).unwrap_or(0));
+        let mut hosts = own.map(|it| candidates(*it)).unwrap_or_default();
+        if overview.members.len() == 1 && !hosts.is_empty() {
+            let skipped = 1 + overview.cluster.as_ref()?.id.0[0] % SKIPPED_ALONE_MAX;
+            let count = usize::from(skipped) % hosts.len();
+            hosts.rotate_left(count);
+        }
+        all.extend(hosts);
         all.retain(|it| Some(*it) != address);
         let tried = before.tried.unwrap_or(0);
         let tried =
@@ -132,17 +166,53 @@ impl Failover<'_> {
         Some((format!("probe {candidate}{peers}"), found))
     }
 
-    /// Returns the problem of an address that this board should take, and cannot replace.
-    pub(crate) fn unusable_address(&self) -> Option<String> {
-        let (search, now) = (lock(&self.state.search), self.service.now().time);
-        let is_lasting = |it: &(_, Time)| now.since(it.1) >= UNUSABLE_TIME_MAX;
-        let (address, _) = search.unusable.filter(is_lasting)?;
-        Chosen::get(&self.state.program(), "")?;
-        Some(format!(
-            "No board can take the ring's address {address}: another device has it, or it is not \
-             in this network. Let the ring choose one with `roundel nodes --address auto`. It then \
-             reports the new one."
-        ))
+    /// Returns whether this board is connected to the network of the ring's address.
+    pub(super) fn reaches_address(&self) -> bool {
+        let both = self.networks().zip(self.ring_address());
+        both.is_some_and(|(all, address)| all.iter().any(|it| it.contains(address.into())))
+    }
+
+    /// Makes a peer the holder if that reaches the address's network, and this board has lost it.
+    pub(super) async fn offer_address(&self, overview: &Overview) {
+        let is_due = |it: &Search| it.unusable.is_some() && !it.has_offered;
+        if !is_due(&lock(&self.state.search)) || self.reaches_address() {
+            return;
+        }
+        let answers = self
+            .ask_members(overview, Topic::Address.request(&[]).into())
+            .await;
+        let peer = answers
+            .iter()
+            .find_map(|it| serde_json::from_slice::<Option<Id>>(it).ok()?);
+        if peer.is_some() && self.store(peer.map(Holder)).await.is_ok() {
+            // Once is enough: a peer that the election passes over must not cause a write each
+            // time.
+            lock(&self.state.search).has_offered = true;
+        }
+    }
+
+    /// Returns whether the ring's address is known not to be on this board.
+    fn lacks(&self, address: Ipv4Addr) -> bool {
+        match self.script_report().and(self.state.system.get()) {
+            Some(system) => !system
+                .holds(address)
+                .unwrap_or(self.reports(address, "free")),
+            // Only a card takes an address, unless the owner manages it.
+            None => Chosen::get(&self.state.program(), "").is_none(),
+        }
+    }
+
+    /// Returns the problem of an address that this board should hold and does not, for any reason.
+    fn unheld_address(&self) -> Option<Network> {
+        let (address, since) = lock(&self.state.search).unheld?;
+        let is_chosen = Chosen::get(&self.state.program(), "").is_some();
+        let time_max = if is_chosen {
+            UNUSABLE_TIME_MAX
+        } else {
+            UNHELD_TIME_MAX
+        };
+        let is_lasting = self.service.now().time.since(since) >= time_max;
+        (is_lasting && self.lacks(address)).then_some(Network::AddressUnheld { address, is_chosen })
     }
 
     /// Returns whether a ring that has had a router is without one.
@@ -151,31 +221,23 @@ impl Failover<'_> {
             && self.networks().is_some_and(|it| it.is_empty())
     }
 
-    /// Adds the alerts of an address that has changed, or that this board cannot take.
-    pub(crate) fn add_alerts(&self, report: &mut Report) {
+    /// Returns the problem of the ring's address that only the board which should hold it can see.
+    pub(crate) fn problem_of_holder(&self) -> Option<Network> {
+        self.unheld_address().filter(|_| !self.lacks_router())
+    }
+
+    /// Adds the problems of a missing router, and of an address that has changed or is not held.
+    pub(crate) fn add_problems(&self, report: &mut Report) {
         let program = self.state.program();
         let own = Automatic::get(&program, "").filter(|_| Chosen::get(&program, "").is_none());
         let changed = own.and_then(|it| {
-            let text = format!(
-                "The ring's address has changed from {} to {}. The network is new, or another \
-                 device has taken the old address. Enter the new one in each backup program and \
-                 drive that has another, or it fails. Then run `roundel nodes --address auto`.",
-                it.previous?, it.address
-            );
-            // Each new address needs a notification of its own.
-            Some((format!("address {}", it.address), text))
+            Some(Network::AddressChanged {
+                from: it.previous?,
+                to: it.address,
+            })
         });
-        let unusable = self.unusable_address().map(|it| ("address".into(), it));
-        let alert = |(key, text)| Alert::new(AlertKind::RingAddress, Subject::Ring, key, text);
-        report
-            .alerts
-            .extend(changed.into_iter().chain(unusable).map(alert));
-        if self.lacks_router() {
-            let (key, text) = (crate::health::NO_ROUTER_KEY.into(), NO_ROUTER.into());
-            report
-                .alerts
-                .insert(0, Alert::new(AlertKind::Network, Subject::Ring, key, text));
-        }
+        report.add_all(self.lacks_router().then_some(Network::NoRouter));
+        report.add_all(changed.into_iter().chain(self.problem_of_holder()));
     }
 }
 

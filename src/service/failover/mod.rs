@@ -15,7 +15,7 @@ mod session;
 mod setting;
 mod upkeep;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -52,9 +52,14 @@ pub trait System: Send + Sync {
     fn direct(&self, line: &str) -> bool;
     /// Returns the last result of that script, or `None` if there is no such script.
     fn offer(&self) -> Option<String>;
-    /// Returns the subnets of this board's own addresses.
+    /// Returns the subnets of this board's own addresses on the interfaces that are connected. That
+    /// of the default route comes first.
     fn networks(&self) -> Vec<Prefix> {
         Vec::new()
+    }
+    /// Returns whether this board has an address now. With `None`, the script's word counts.
+    fn holds(&self, _address: Ipv4Addr) -> Option<bool> {
+        None
     }
     /// Generates a private key, as a PKCS#8 document.
     fn generate_key(&self) -> Option<Vec<u8>>;
@@ -198,6 +203,10 @@ impl<'a> Failover<'a> {
 
     /// Answers a relayed request, if it is one of this module.
     pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
+        if Topic::Address.payload(request).is_some() {
+            let id = self.reaches_address().then_some(self.service.env().id);
+            return serde_json::to_vec(&id).ok().map(Bytes::from);
+        }
         let list = serde_json::from_slice(Topic::Sessions.payload(request)?).ok()?;
         lock(&self.state.sessions).merge(self.service.now().time, list);
         Some(Bytes::new())

@@ -55,8 +55,10 @@ pub async fn run(service: Service, system: Box<dyn System>, mut fronts: watch::R
         service.health().note_members(&overview);
         let may_store = front == Front::Serving && overview.outdated.is_empty();
         let is_settled = may_store && now.since(last.1) >= SETTLE_TIME;
+        // A new board that is alone may yet join another ring. One that is confirmed is in use.
+        let is_wanted = overview.members.len() > 1 || keys.borrow().access == Access::Keyed;
         let (order, found) = failover
-            .advance_address(front, &overview, is_settled)
+            .advance_address(front, &overview, is_settled, is_wanted)
             .unzip();
         let mut is_busy = system.direct(order.as_deref().unwrap_or(OFF)) && order.is_some();
         taken_over =
@@ -68,6 +70,9 @@ pub async fn run(service: Service, system: Box<dyn System>, mut fronts: watch::R
                 let _ = failover.store(Some(Holder(overview.id))).await;
             }
             failover.share_sessions().await;
+            if may_store {
+                failover.offer_address(&overview).await;
+            }
             if let Some(found @ Some(_)) = found {
                 let _ = failover.store(found).await;
             }

@@ -173,15 +173,12 @@ impl Service {
         self.histories().refresh().await;
         let report = Box::pin(self.health().try_report(crate::health::GUEST)).await;
         let parts = [
-            report
-                .and_then(|it| it.explain_full(message))
-                .or(Some(message.to_owned())),
+            Some(message.to_owned()),
             (mb > 0).then_some(unfinished),
             self.histories().describe_room(),
-            self.overview()
-                .await
-                .ok()
-                .and_then(|it| crate::health::describe_kept(&it)),
+            (report.as_ref())
+                .and_then(|it| crate::health::problem::describe_kept(it.status.kept_bytes)),
+            report.and_then(|it| it.freeing_obstacle()),
         ];
         Vec::from_iter(parts.into_iter().flatten()).join(". ")
     }

@@ -26,7 +26,7 @@ use roundel_script::BoxFuture;
 use crate::Service;
 use crate::context::CallContext;
 use crate::duplex::{DuplexAnswer, DuplexBody};
-use crate::health::{Alert, Report};
+use crate::health::Report;
 use crate::method::{Args, Method, Outcome, not_served};
 use crate::quota::Arrival;
 use crate::stream::StreamRequest;
@@ -81,12 +81,7 @@ pub trait FrontEnd: Any + Send + Sync {
     }
 
     /// Adds its problems to the ring's list.
-    fn add_alerts(&self, service: &Service, report: &mut Report) {}
-
-    /// Returns its problems that are only a sentence. The core makes their keys unique.
-    fn sentence_alerts(&self, service: &Service) -> Vec<Alert> {
-        Vec::new()
-    }
+    fn add_problems(&self, service: &Service, report: &mut Report) {}
 
     /// Is called before the first request. Returns the upkeep, which runs from the time when the
     /// store is open until the board stops. It must not wake while the feature is unused.

@@ -1,10 +1,11 @@
-//! One problem of a ring, as every reader gets it.
+//! One problem of a ring, described for a reader.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use roundel_base::call::HealthProblem;
+use super::board::{Board, Reader};
+use super::wording::Wording;
 
-/// The kind of an alert. The web page chooses its buttons by this.
+/// The group of a problem. A notification's link names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertKind {
@@ -66,7 +67,7 @@ pub enum AlertKind {
 
 /// The urgency of an alert. The verdict of a ring is that of its most urgent one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Severity {
+pub enum Severity {
     /// The ring works, and nobody has to act at once.
     Degraded = 1,
     NeedsYou = 2,
@@ -77,8 +78,7 @@ pub(crate) enum Severity {
 #[serde(untagged)]
 pub enum Subject {
     Ring,
-    /// The name ends in the short id.
-    Board(String),
+    Board(Board),
     Site(String),
     Bucket(String),
     /// A token or a target, which only administrators may list.
@@ -87,73 +87,137 @@ pub enum Subject {
     Hidden,
 }
 
+/// What the owner can do about a problem. The web page chooses its buttons by this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// Get a board running, or else remove it.
+    GetRunning,
+    /// The same where a removal could lose files.
+    SwitchOn,
+    AddBoard,
+    RemoveBoard,
+    AcceptBoard,
+    ResetBoard,
+    JoinRings,
+    ContinueAlone,
+    ContinueWithoutRing,
+    ChangeAddress,
+    RepeatUpdate,
+    FixDisk,
+    MoveDisk,
+    UseDisk,
+    GiveDisk,
+    MakeRoom,
+    CheckFiles,
+    CheckNow,
+    ShowDamaged,
+    ShowRenamed,
+    UndoChanges,
+    RepairBackup,
+    ReplaceToken,
+    ShowAccess,
+    ShowAutomations,
+    ShowSettings,
+    ShowSites,
+    /// Also stands for an action that only a later release knows.
+    #[serde(other)]
+    ShowBoards,
+}
+
 /// A problem, with its remedy.
 #[derive(Clone, Debug)]
 pub struct Alert {
+    /// Names the variant of the problem in the API. It never changes.
+    pub code: std::borrow::Cow<'static, str>,
+    pub kind: AlertKind,
     /// Stays the same while the problem lasts, and is equal on all boards. Ledgers store and
     /// exchange it, so its spelling must not change.
     pub key: String,
-    pub(crate) kind: AlertKind,
     pub subject: Subject,
-    pub(crate) severity: Severity,
-    /// The description and the remedy.
-    pub text: String,
-    /// The number of sentences before the remedy.
-    pub(crate) fact_sentences: usize,
-    /// The key of the alert whose remedy comes first.
-    pub(super) cause: Option<String>,
-    /// False if the notification of another alert covers this one.
-    pub(crate) is_sent: bool,
-    /// The board's problem that `text` describes.
-    pub(super) source: Option<HealthProblem>,
-    /// What the buttons of this kind need besides the subject.
-    pub(super) details: Option<serde_json::Value>,
+    pub severity: Severity,
+    /// `None` if the remedy is outside the web page.
+    pub action: Option<Action>,
+    /// What the buttons need besides the subject.
+    pub data: Option<serde_json::Value>,
+    pub wording: Wording,
 }
 
 impl Alert {
-    /// Creates an alert that needs the owner.
-    pub fn new(kind: AlertKind, subject: Subject, key: String, text: String) -> Self {
+    /// Creates an alert about the ring that needs the owner.
+    pub fn new(
+        code: &'static str,
+        kind: AlertKind,
+        key: impl Into<String>,
+        wording: Wording,
+    ) -> Self {
         Alert {
-            key,
+            code: code.into(),
             kind,
-            subject,
+            key: key.into(),
+            subject: Subject::Ring,
             severity: Severity::NeedsYou,
-            text,
-            fact_sentences: 1,
-            cause: None,
-            is_sent: true,
-            source: None,
-            details: None,
+            action: None,
+            data: None,
+            wording,
         }
     }
 
-    /// Creates one whose key is `PREFIX` and the first letters of a sentence from elsewhere.
-    pub fn of_sentence(kind: AlertKind, subject: Subject, prefix: &str, text: String) -> Self {
-        let letters = text.chars().filter(char::is_ascii_alphabetic).take(48);
-        Alert::new(kind, subject, prefix.chars().chain(letters).collect(), text)
+    /// Creates one about a board. `word` tells the key from those of its other problems.
+    pub(super) fn of_board(
+        code: &'static str,
+        kind: AlertKind,
+        (board, word): (&Board, &str),
+        wording: Wording,
+    ) -> Self {
+        Alert::new(code, kind, board.key_prefix() + word, wording)
+            .about(Subject::Board(board.clone()))
     }
 
-    /// Returns the alert for a table that has reached four fifths of its limit.
-    pub fn near_limit(table: &str, (used, max): (usize, usize), remedy: &str) -> Option<Self> {
-        (used * 5 >= max * 4).then(|| {
-            let text = format!("The ring has {used} {table}, and the limit is {max}. {remedy}");
-            Alert::new(
-                AlertKind::NearLimit,
-                Subject::Ring,
-                format!("limit {table}"),
-                text,
-            )
-        })
+    /// Creates one that only the board itself sees, and whose wording calls it "this board".
+    pub(super) fn own(
+        code: &'static str,
+        kind: AlertKind,
+        (reader, word): (Reader<'_>, &str),
+        wording: Wording,
+    ) -> Self {
+        Alert::of_board(code, kind, (reader.me, word), wording).naming_its_finder(reader)
     }
 
-    pub(super) fn fact_and_remedy(&self) -> Option<(&str, &str)> {
-        let (end, _) = self.text.match_indices(". ").nth(self.fact_sentences - 1)?;
-        Some((&self.text[..=end], &self.text[end + 2..]))
+    pub fn about(self, subject: Subject) -> Self {
+        Alert { subject, ..self }
+    }
+
+    pub fn with(self, action: Action) -> Self {
+        Alert {
+            action: Some(action),
+            ..self
+        }
+    }
+
+    pub(super) fn degraded_if(mut self, is_degraded: bool) -> Self {
+        if is_degraded {
+            self.severity = Severity::Degraded;
+        }
+        self
+    }
+
+    pub(super) fn degraded(self) -> Self {
+        self.degraded_if(true)
+    }
+
+    /// Says which is "this board", to a reader who cannot know.
+    pub(super) fn naming_its_finder(mut self, reader: Reader<'_>) -> Self {
+        if reader.labels.is_some() {
+            self.wording.headline =
+                format!("{}: {}", reader.name(reader.me), self.wording.headline);
+        }
+        self
     }
 
     /// Removes the subject's name.
     pub(super) fn hide(&mut self) {
-        let fact = match self.kind {
+        let headline = match self.kind {
             AlertKind::BucketChanged => "Many files of a bucket were replaced or removed",
             AlertKind::FilesRenamed => "Some files are kept under another name",
             AlertKind::BackupOverdue => "A backup is overdue",
@@ -164,7 +228,7 @@ impl Alert {
             AlertKind::TokenRefused => "A program is refused, because its token has expired",
             _ => "There is a problem",
         };
-        self.text = format!("{fact}. Log in as the owner for the details.");
-        (self.subject, self.source) = (Subject::Hidden, None);
+        self.wording = Wording::new(headline, "Log in as the owner for the details.", "");
+        (self.subject, self.action, self.data) = (Subject::Hidden, None, None);
     }
 }

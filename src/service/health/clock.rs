@@ -5,14 +5,10 @@ use std::time::Duration;
 use roundel_base::time::Time;
 
 use super::Health;
-use super::alert::{Alert, AlertKind, Subject};
+use super::problem::Network;
 
 /// A router with an internet connection has provided the time this long after a power cut.
 const START_TIME_MAX: Duration = Duration::from_secs(180);
-const TEXT: &str = "The boards do not know the time, because no time server has answered since \
-    they started. Backups work, but tokens and share links that expire are refused, timers for a \
-    time of day wait, overdue backups are not noticed, and history dates changes too early. \
-    Check the router's internet connection.";
 
 impl Health<'_> {
     /// Records that an otherwise valid credential was refused, because its expiry is unknown.
@@ -20,7 +16,7 @@ impl Health<'_> {
         self.state().has_missed_time = true;
     }
 
-    pub(super) fn clock_alert(&self) -> Option<Alert> {
+    pub(super) fn clock_problem(&self) -> Option<Network> {
         let service = self.service;
         if (service.env().entrance.is_clock_set)() {
             self.state().has_missed_time = false;
@@ -32,13 +28,6 @@ impl Health<'_> {
             && (schedules.any(|it| it.when.time_of_day().is_some())
                 || service.histories().is_active()
                 || service.notifier().expects_backups());
-        (is_awaited || self.state().has_missed_time).then(|| {
-            Alert::new(
-                AlertKind::Network,
-                Subject::Ring,
-                "clock".into(),
-                TEXT.into(),
-            )
-        })
+        (is_awaited || self.state().has_missed_time).then_some(Network::NoTime)
     }
 }

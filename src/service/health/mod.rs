@@ -1,77 +1,73 @@
 //! The one list of a ring's problems. Every reader displays a [`Report`], and decides nothing.
 //!
+//! A report is made in three steps. Each feature adds the [`Problem`]s that it finds, as values.
+//! The table in `rules` relates them to each other. Only then are they described, and no code reads
+//! those sentences.
+//!
 //! | Module | Purpose |
 //! |---|---|
-//! | `alert`, `report` | one problem; all of them, with the verdict |
-//! | `board` | converts the problems of the state machine and the store |
-//! | `text`, `data` | describe those, with their remedies |
-//! | `outage` | whether backups go on while boards are offline |
-//! | `waiting` | boards that wait to be accepted |
-//! | `other_ring` | another ring of this name on the LAN |
-//! | `exclusion` | revoked boards, and those with another cluster key |
-//! | `remark` | files that a board has kept under another name |
-//! | `summary` | the headline and the one sentence of an alert |
-//! | `cause` | problems that another one causes or blocks |
-//! | `network` | a board that keeps dropping out, and a silent router |
-//! | `clock` | no board knows the time |
-//! | `room`, `replica` | when the room for files is low, or costs them a replica |
+//! | [`problem`] | every problem, with its code, key, severity, action and wording |
+//! | `rules` | the problems that hide, cover or cause others |
+//! | `alert`, `wording`, `board` | a described problem; its sentences; the board that it names |
+//! | `report` | all problems, with the verdict |
+//! | `released` | the forms that released programs and boards exchange |
+//! | `outage` | finds the problems of the state machine, and what offline boards stop |
+//! | `admission` | finds waiting and excluded boards, and other rings |
+//! | `system` | finds the problems of settings, images and hardware |
+//! | `network`, `clock` | find an unstable board, a silent router, and a missing time |
+//! | `room`, `replica` | decide when room is low; find the problems that follow |
 //! | `purchase` | which disks to buy, and what they gain |
-//! | `disk` | a disk that is slow, or is wearing out |
-//! | `survey` | asks the other boards for their room, and for what they have refused |
+//! | `survey` | asks the other boards for their room, and for what only they know |
+//! | `unplug` | whether the data is replicated, and a board may be unplugged |
 //!
-//! Other features supply their own alerts. A report wakes no disk and sets no timer.
+//! A report wakes no disk and sets no timer.
 
+mod admission;
 mod alert;
 mod board;
-mod cause;
 mod clock;
-mod data;
-mod disk;
-mod exclusion;
 mod network;
-mod other_ring;
 mod outage;
+pub mod problem;
 mod purchase;
-mod remark;
+mod released;
 mod replica;
 mod report;
 mod room;
-mod summary;
+mod rules;
 mod survey;
-mod text;
-mod waiting;
+mod system;
+mod unplug;
+mod wording;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use roundel_base::access::{Caller, Scope};
-use roundel_base::activity::ExcludedBoard;
-use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
+use roundel_base::call::{Call, CallError, HealthProblem, MemberView, Overview, Reply};
 use roundel_base::id::Id;
-use roundel_base::integrity::{Action, COUNTER_FOREIGN_STORE, Dismissal};
+use roundel_base::integrity::{Action as CheckAction, Dismissal};
 use roundel_base::internal::InternalCall;
-use roundel_base::keys::JoinRequestView;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
+use roundel_base::remark::Remark;
+use roundel_base::status::BoardStatus;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 
-pub(crate) use alert::Severity;
-pub use alert::{Alert, AlertKind, Subject};
-pub use board::unwritable_voters;
-pub(crate) use board::{OUTAGE, name_of, prefix_of, prefix_of_namesakes};
-pub(crate) use data::{describe_finding, replicated};
-pub(crate) use network::NO_ROUTER_KEY;
-pub use other_ring::COST_OF_JOINING;
-pub(crate) use outage::reassurance;
-pub(crate) use outage::remedy as outage_remedy;
-pub(crate) use replica::NOTICE;
+pub use alert::{Action, Alert, AlertKind, Severity, Subject};
+pub(crate) use board::OUTAGE;
+pub use board::{Board, Reader};
+pub use problem::{COST_OF_JOINING, Problem};
+pub use released::{convert, describe_problem, key_of_text, unwritable_voters};
+pub(crate) use released::{describe_finding, problems, room_mib, status_of, verdict};
 pub use report::Report;
-pub(crate) use report::{VERDICTS, problems, room_mib, verdict};
-pub use text::describe_problem;
-pub(crate) use text::{unplug_caveat, unplug_reason};
+pub(crate) use report::VERDICTS;
+pub(crate) use unplug::{replicated, unplug_caveat, unplug_reason};
+pub use wording::{REPLACEMENT, Wording, sentences};
 
 use crate::{Service, race};
+use problem::{Backup, Data};
 
 /// The reader of whatever is sent to all clients alike.
 pub(crate) const GUEST: Caller = Caller::Stranger { on_link: false };
@@ -79,7 +75,7 @@ pub(crate) const GUEST: Caller = Caller::Stranger { on_link: false };
 /// The state that a board keeps in memory between reports.
 #[derive(Default)]
 pub(crate) struct HealthState {
-    room: room::Room,
+    room: room::Space,
     arrivals: network::Arrivals,
     /// The start of the last survey, and whether each member was online then.
     surveyed: Option<(Time, Vec<bool>)>,
@@ -87,22 +83,15 @@ pub(crate) struct HealthState {
     token_uses: BTreeMap<String, bool>,
     /// Some board has refused a credential for lack of the time.
     has_missed_time: bool,
-    /// Whether each other board has a blank disk that it does not use.
-    unused_disks: BTreeMap<Id, bool>,
     is_update_dismissed: bool,
-    /// The boards that waited to be accepted at the last survey.
-    waiting: Vec<JoinRequestView>,
-    /// The excluded boards that were running then.
-    excluded: Vec<ExcludedBoard>,
-    /// The other rings then, and the waiting boards of earlier releases.
-    outsiders: roundel_base::outsider::Outsiders,
-    /// The problems of the settings, images and updates of other boards.
-    peer_texts: BTreeMap<Id, Vec<String>>,
-    /// The keys of the last report's sentences, by their text.
-    sentence_keys: BTreeMap<String, String>,
-    /// The problems in UPnP's last event, and their keys and texts without the figures.
-    evented: (Vec<HealthProblem>, Vec<String>),
+    visitors: admission::Visitors,
+    /// The other boards' answers to the last survey.
+    peers: BTreeMap<Id, survey::Observations>,
+    /// The problems in UPnP's last event, and the code, key and cause of each.
+    evented: (Vec<HealthProblem>, Vec<Outline>),
 }
+
+type Outline = (std::borrow::Cow<'static, str>, String, Option<usize>);
 
 /// The health of a service's ring.
 pub(crate) struct Health<'a> {
@@ -117,28 +106,36 @@ impl<'a> Health<'a> {
 
     /// Returns the report, without the names that `reader` may not list.
     pub(crate) async fn report(&self, reader: Caller) -> Result<Report, CallError> {
-        let overview = self.service.overview().await?;
-        Box::pin(self.survey(&overview)).await;
-        Ok(self.assemble(overview, reader))
+        let (overview, status) = self.ask_board().await?;
+        Box::pin(self.survey(&overview, &status)).await;
+        Ok(self.assemble(Report::new(overview, status), reader))
     }
 
     /// Like [`Health::report`], but within a second. Only a slow board makes it `None`.
     pub(crate) async fn try_report(&self, reader: Caller) -> Option<Report> {
-        let mut overview = None;
+        let mut state = None;
         let gather = async {
-            if let Ok(answer) = self.service.overview().await {
-                Box::pin(self.survey(overview.insert(answer))).await;
+            if let Ok(answer) = self.ask_board().await {
+                let (overview, status) = state.insert(answer);
+                Box::pin(self.survey(overview, status)).await;
             }
         };
         race(gather, self.service.sleep(limit::PROBE_TIME_MAX)).await;
-        Some(self.assemble(overview?, reader))
+        let (overview, status) = state?;
+        Some(self.assemble(Report::new(overview, status), reader))
     }
 
-    /// Returns the overview for UPnP's events. A figure that changes in a text is no event.
+    /// Returns the overview for UPnP's events. A wording that changes is no event.
     pub(crate) async fn evented(&self) -> Option<Box<Overview>> {
         let mut report = self.report(GUEST).await.ok()?;
-        let outline = |it: &Alert| it.key.clone() + &it.text.replace(char::is_numeric, "");
-        let outlines = Vec::from_iter(report.alerts.iter().map(outline));
+        let outline = |it: &report::Entry| {
+            (
+                it.alert.code.clone(),
+                it.alert.key.clone(),
+                report.root_cause(it),
+            )
+        };
+        let outlines = Vec::from_iter(report.entries.iter().map(outline));
         let (last, troubles) = (
             &mut self.state().evented,
             &mut report.overview.health.troubles,
@@ -154,7 +151,7 @@ impl<'a> Health<'a> {
     pub(crate) async fn call(&self, call: Call, caller: Caller) -> Result<Reply, CallError> {
         match call {
             Call::Overview => return Ok(Reply::Overview(self.report(caller).await?.overview)),
-            Call::Check(InternalCall::Survey(Action::Dismiss(Dismissal::Update))) => {
+            Call::Check(InternalCall::Survey(CheckAction::Dismiss(Dismissal::Update))) => {
                 self.state().is_update_dismissed = true;
             }
             Call::Check(InternalCall::CarryOn) => return self.service.failover().carry_on().await,
@@ -172,223 +169,91 @@ impl<'a> Health<'a> {
             .note(self.service.now().time, &overview.members);
     }
 
-    /// Returns the problems of this board's system, which the other boards repeat.
-    fn own_problems(&self, overview: &Overview) -> Vec<String> {
-        let env = self.service.env();
-        // On an SD card, the scripts for disks report old stores.
-        let foreign = report::counter(overview, COUNTER_FOREIGN_STORE)
-            .filter(|_| env.installer.machine().is_none())
-            .map(|_| data::FOREIGN_STORE.to_owned());
-        let network = (self.service.shared.network_problem.get()).and_then(|it| it());
-        let texts = env.problem_texts().into_iter();
-        let disk = disk::problems(overview, env.installer.machine().is_some());
-        texts.chain(foreign).chain(network).chain(disk).collect()
-    }
-
     fn state(&self) -> MutexGuard<'_, HealthState> {
         lock(self.state)
     }
 
-    fn assemble(&self, mut overview: Box<Overview>, reader: Caller) -> Report {
-        let (service, room) = (self.service, self.state().room.clone());
-        let unreadable = service.definitions_unreadable(&overview.outdated);
-        (overview.health.troubles).extend(service.names_unknown().into_iter().chain(unreadable));
-        let mut report = Report::new(overview, room);
-        report.alerts.splice(..0, self.sentences(&report.overview));
-        report.alerts.extend(self.failed_update(&report.overview));
+    async fn ask_board(&self) -> Result<(Box<Overview>, BoardStatus), CallError> {
+        let (overview, status) = tokio::join!(self.service.overview(), self.service.status());
+        // A program's own implementation of a board knows only the released calls.
+        Ok((overview?, status.unwrap_or_default()))
+    }
+
+    /// Finds the problems. A cause comes before its effects, and a gentle remedy before a harsh
+    /// one.
+    fn assemble(&self, mut report: Report, reader: Caller) -> Report {
+        let service = self.service;
+        report.room = self.state().room.clone();
+        self.note_members(&report.overview);
+        let unreadable = service.definitions_unreadable(&report.overview.outdated);
+        (report.overview.health.troubles)
+            .extend(service.names_unknown().into_iter().chain(unreadable));
+        service.failover().add_problems(&mut report);
+        admission::add_own(&mut report);
+        outage::add_stoppage(&mut report);
+        report.add_all(self.system_problems(&report.overview, &report.status));
+        let visitors = self.state().visitors.clone();
+        visitors.add_problems(&mut report, &service.settings().separate_rings());
+        let uptime = report.overview.uptime;
+        outage::add_board_problems(&mut report, &|member| self.offline_since(member, uptime));
+        outage::add_awaited(&mut report);
         self.add_peer_problems(&mut report);
-        self.add_unused_disks(&mut report);
-        add_removed_boards(&mut report);
-        outage::add_alerts(&mut report);
-        report
-            .alerts
-            .extend(outage::broken_repository(&report.overview));
-        self.add_waiting(&mut report);
-        self.add_other_rings(&mut report);
-        service.failover().add_alerts(&mut report);
-        network::add_alerts(&mut report, &self.state().arrivals, service.now().time);
-        report.alerts.extend(self.clock_alert());
-        replica::add_alerts(&mut report);
-        add_room(&mut report, service.histories().room_advice());
+        report.add_all(
+            report
+                .status
+                .has_broken_repository
+                .then_some(Backup::RepositoryBroken),
+        );
+        network::add_problems(&mut report, &self.state().arrivals, service.now().time);
+        report.add_all(self.clock_problem());
+        replica::add_problems(&mut report);
+        replica::add_shortage(&mut report, service.histories().trash());
         for front_end in service.front_ends().iter() {
-            front_end.add_alerts(service, &mut report);
+            front_end.add_problems(service, &mut report);
         }
-        service.notifier().add_alerts(&mut report);
-        service.histories().add_alerts(&mut report);
-        remark::add_alerts(&mut report, &service.env().program.borrow());
+        service.notifier().add_problems(&mut report);
+        service.histories().add_problems(&mut report);
+        for (slot, remark) in Remark::all(&service.env().program.borrow()) {
+            report.add(Data::Renamed {
+                key: slot.name.replace("token//", ""),
+                remark,
+            });
+        }
         service
             .imported_certificate()
-            .add_alerts(service, &mut report);
+            .add_problem(service, &mut report);
         service
             .program_alerts()
             .add(&mut self.state().token_uses, &mut report);
-        exclusion::add_alerts(&mut report, &self.state().excluded);
-        cause::link(&mut report);
-        let is_hidden = |alert: &&mut Alert| match &alert.subject {
-            Subject::Bucket(name) => {
-                !BucketName::new(name).is_ok_and(|it| service.may_read_bucket(reader, &it).is_ok())
-            }
-            Subject::Setting(_) => service.authorize(reader, Scope::Admin).is_err(),
-            _ => false,
-        };
-        report
-            .alerts
-            .iter_mut()
-            .filter(is_hidden)
+        report.finish();
+        let alerts = report.entries.iter_mut().map(|it| &mut it.alert);
+        alerts
+            .filter(|it| !self.may_list(reader, &it.subject))
             .for_each(Alert::hide);
         report.fill_troubles();
         report
     }
 
-    /// Returns the problems that arrive as sentences. Where their keys collide, each gets a number
-    /// that it keeps while its text stays the same.
-    fn sentences(&self, overview: &Overview) -> Vec<Alert> {
-        let me = board::own_name(overview);
-        let own = self.own_problems(overview).into_iter().map(|text| {
-            Alert::of_sentence(
-                AlertKind::System,
-                Subject::Board(me.clone()),
-                &prefix_of(&me),
-                text,
-            )
-        });
-        let front_ends = self.service.front_ends().iter();
-        let theirs = front_ends.flat_map(|front_end| front_end.sentence_alerts(self.service));
-        let mut alerts = Vec::from_iter(own.chain(theirs));
-        let keys = &mut self.state().sentence_keys;
-        keys.retain(|text, _| alerts.iter().any(|it| it.text == *text));
-        for alert in &mut alerts {
-            let numbered = (2..).map(|number| format!("{} {number}", alert.key));
-            let mut candidates = std::iter::once(alert.key.clone()).chain(numbered);
-            let free = candidates.find(|key| keys.values().all(|it| it != key));
-            alert.key = keys
-                .entry(alert.text.clone())
-                .or_insert(free.unwrap_or_default())
-                .clone();
-        }
-        alerts
-    }
-
-    /// Each board passes its own to the sender of notifications.
-    fn add_peer_problems(&self, report: &mut Report) {
-        let (state, members) = (self.state(), report.overview.members.iter());
-        for member in members.filter(|it| it.alive && it.standing.is_storage_member()) {
-            for text in state.peer_texts.get(&member.id).into_iter().flatten() {
-                let name = name_of(member);
-                let (key, text) = (prefix_of(&name), format!("{name}: {text}"));
-                let alert = Alert::new(AlertKind::System, Subject::Board(name), key, text);
-                report.alerts.push(Alert {
-                    is_sent: false,
-                    ..alert
-                });
-            }
+    fn may_list(&self, reader: Caller, subject: &Subject) -> bool {
+        match subject {
+            Subject::Bucket(name) => BucketName::new(name)
+                .is_ok_and(|it| self.service.may_read_bucket(reader, &it).is_ok()),
+            Subject::Setting(_) => self.service.authorize(reader, Scope::Admin).is_ok(),
+            _ => true,
         }
     }
 
-    fn has_unused_disk(&self) -> bool {
-        let machine = self.service.env().installer.machine();
-        machine.is_some_and(|it| it.report().storage.has_unused_disk())
-    }
-
-    fn add_unused_disks(&self, report: &mut Report) {
-        let members = report.overview.members.iter();
-        for member in members.filter(|it| it.alive && report.room.bytes().is_some()) {
-            let is_own = member.id == report.overview.id && self.has_unused_disk();
-            if is_own || self.state().unused_disks.get(&member.id) == Some(&true) {
-                let name = name_of(member);
-                let (key, text) = (prefix_of(&name) + "unused disk", data::unused_disk(&name));
-                report.alerts.push(Alert::new(
-                    AlertKind::DiskUnused,
-                    Subject::Board(name),
-                    key,
-                    text,
-                ));
-            }
-        }
-    }
-
-    fn failed_update(&self, overview: &Overview) -> Option<Alert> {
-        let last = self.service.env().installer.image()?.last_update?;
-        if last.outcome != "back" || self.state().is_update_dismissed {
-            return None;
-        }
-        let text = format!(
-            "The update to {} was rolled back: {}. The board runs its previous release. Update it \
-             again, or dismiss this with `roundel check --dismiss update --node {}`.",
-            last.version,
-            last.reason.as_deref().unwrap_or("it failed its trial"),
-            overview.endpoint
-        );
-        let me = board::own_name(overview);
-        let key = prefix_of(&me) + "update";
-        Some(Alert::new(
-            AlertKind::UpdateFailed,
-            Subject::Board(me),
-            key,
-            text,
-        ))
-    }
-}
-
-/// Says how many replicas a lost board has left, and which removed boards hold up freeing.
-fn add_removed_boards(report: &mut Report) {
-    let (replicas, awaited) = (report.replicas(), report.room.awaited());
-    let replicas = if report.room.has_single_replicas() {
-        1
-    } else {
-        replicas
-    };
-    let mut members = report.overview.members.iter();
-    let has_joiner =
-        members.any(|it| it.alive && it.standing == roundel_base::member::Standing::Joining);
-    for alert in &mut report.alerts {
-        if let (AlertKind::BoardRemoved, Subject::Board(name)) = (alert.kind, &alert.subject) {
-            let is_awaited = awaited.iter().any(|it| it.1 == *name);
-            (alert.text, alert.source) = (data::removed(name, Some(replicas), is_awaited), None);
-            if has_joiner && !is_awaited {
-                alert.text = data::being_replaced(name);
-            }
-        }
-    }
-    for (id, name) in awaited {
-        let key = format!("{OUTAGE}{name}");
-        let is_member = report.overview.members.iter().any(|it| it.id == *id);
-        if !is_member && report.alerts.iter().all(|it| it.key != key) {
-            let subject = Subject::Board(name.clone());
-            let alert = Alert::new(AlertKind::BoardAwaited, subject, key, data::awaited(name));
-            report.alerts.push(Alert {
-                severity: Severity::Degraded,
-                ..alert
-            });
-        }
-    }
-}
-
-/// Describes the room that the boards keep for a recovery, if there is any.
-pub(crate) fn describe_kept(overview: &Overview) -> Option<String> {
-    let (_, bytes) = overview
-        .counters
-        .iter()
-        .find(|it| it.0 == roundel_base::integrity::COUNTER_KEPT_BYTES)?;
-    let mb = bytes.div_ceil(1_000_000);
-    Some(format!(
-        "Removed files that are kept for a recovery take {mb} MB; see `roundel check`"
-    ))
-}
-
-fn add_room(report: &mut Report, history_advice: Option<&str>) {
-    if !report.room.is_ample {
-        (report.undecided).extend([room::LOW_KEY, room::FULL_KEY].map(|key| format!("{key}$")));
-    }
-    if let Some(mut alert) = report.room.alert(history_advice) {
-        let has_full_disk = report
-            .alerts
-            .iter()
-            .any(|it| it.kind == AlertKind::DiskFull);
-        alert
-            .text
-            .extend(describe_kept(&report.overview).map(|it| format!(" {it}.")));
-        alert.is_sent = report.room.is_full || !has_full_disk;
-        report.alerts.push(alert);
+    /// Returns the local time at which a member went offline, unless that was before this board's
+    /// start.
+    fn offline_since(&self, member: &MemberView, uptime: std::time::Duration) -> Option<String> {
+        let (service, offline) = (self.service, member.for_time);
+        let is_known =
+            offline.as_secs() + 10 < uptime.as_secs() && (service.env().entrance.is_clock_set)();
+        let began_ms = service
+            .now()
+            .wall
+            .0
+            .saturating_sub(offline.as_millis() as u64);
+        is_known.then(|| service.notifier().local_time(began_ms))
     }
 }

@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use roundel_base::call::{MemberView, Overview};
 use roundel_base::id::Id;
-use roundel_base::pair::COUNTER_ROUTER_MISSES;
+use roundel_base::pair::PairState;
+use roundel_base::status::Uplink;
 use roundel_base::time::Time;
 
-use super::alert::{Alert, AlertKind, Severity, Subject};
-use super::board::{name_of, own_name};
-use super::report::{Report, counter};
+use super::board::Board;
+use super::problem::Network;
+use super::report::Report;
 
-/// The key of the alert of a card that has no address from its router.
-pub(crate) const NO_ROUTER_KEY: &str = "no router";
 /// A board is unstable if it has returned this often within [`WINDOW`], without a restart.
 const RETURNS_MAX: usize = 4;
 const WINDOW: Duration = Duration::from_secs(3_600);
@@ -21,9 +20,9 @@ const WINDOW: Duration = Duration::from_secs(3_600);
 const STEADY_TIME: Duration = Duration::from_secs(15 * 60);
 /// The router is reported after this many probes in a row without an answer.
 const MISSES_MAX: u64 = 3;
-const SILENT_ROUTER: &str = "The router does not answer the boards. If one of the two dies now, \
-    the other cannot take over by itself, and backups stop. Check that the router is on, and that \
-    its firewall allows ping from your own network.";
+/// One board of two is named after it has seen this many dropouts of one kind, and fewer of the
+/// other.
+const DROPS_MIN: usize = 2;
 
 /// The returns of one member since its last start.
 #[derive(Default)]
@@ -67,40 +66,49 @@ impl Arrivals {
         })
     }
 
-    /// Names the boards to check. One that loses all others is the cause, unless there are two.
-    fn culprits(&self, now: Time, overview: &Overview) -> Vec<String> {
-        let members = overview.members.iter();
+    /// Returns the boards to check. One that loses all others is the cause, unless there are two:
+    /// then it is the one that loses the router too.
+    fn unstable(&self, now: Time, overview: &Overview, uplink: Uplink) -> Vec<Network> {
+        let (members, me) = (overview.members.iter(), Board::own(overview));
         let others = members.clone().filter(|it| it.id != overview.id);
-        let names = Vec::from_iter(
+        let lost = Vec::from_iter(
             others
                 .clone()
                 .filter(|it| self.is_unstable(now, &it.id))
-                .map(name_of),
+                .map(Board::of),
         );
-        match (names.len(), others.count()) {
-            (1, 1) => vec![Vec::from_iter(members.map(name_of)).join(" or ")],
-            (unstable @ 2.., all) if unstable == all => vec![own_name(overview)],
-            _ => names,
+        let alone = |board| Network::Unstable {
+            boards: vec![board],
+            culprit: None,
+        };
+        match (&lost[..], others.count()) {
+            ([peer], 1) => {
+                let (own, theirs) = (uplink.own_drop_count, uplink.peer_drop_count);
+                if own + theirs >= RETURNS_MAX && own.max(theirs) < RETURNS_MAX {
+                    // Each board has had some of the dropouts.
+                    return Vec::new();
+                }
+                let culprit = if own > theirs { me } else { peer.clone() };
+                let culprit = (own != theirs && own.max(theirs) >= DROPS_MIN).then_some(culprit);
+                vec![Network::Unstable {
+                    boards: members.map(Board::of).collect(),
+                    culprit,
+                }]
+            }
+            ([_, _, ..], all) if lost.len() == all => vec![alone(me)],
+            _ => lost.into_iter().map(alone).collect(),
         }
     }
 }
 
-pub(super) fn add_alerts(report: &mut Report, arrivals: &Arrivals, now: Time) {
-    let overview = &report.overview;
-    let unstable = arrivals.culprits(now, overview).into_iter().map(|name| {
-        let text = format!(
-            "{name} keeps dropping out of the network. Replace its cable, \
-             try another port of the router, or improve its Wi-Fi signal. This report ends after \
-             15 minutes without a dropout."
-        );
-        (format!("unstable {name}"), text)
-    });
-    let is_silent = counter(overview, COUNTER_ROUTER_MISSES) >= Some(MISSES_MAX);
-    let silent = is_silent.then(|| ("router".to_owned(), SILENT_ROUTER.to_owned()));
-    report
-        .alerts
-        .extend(unstable.chain(silent).map(|(key, text)| Alert {
-            severity: Severity::Degraded,
-            ..Alert::new(AlertKind::Network, Subject::Ring, key, text)
-        }));
+pub(super) fn add_problems(report: &mut Report, arrivals: &Arrivals, now: Time) {
+    report.add_all(arrivals.unstable(now, &report.overview, report.status.uplink));
+    // Only two boards that work together judge their router, and that takes a few probes.
+    let is_judging = matches!(report.status.router_misses, Some(1..MISSES_MAX));
+    let has_outage = report.overview.members.iter().any(|it| !it.alive);
+    if is_judging || has_outage || report.status.pair != PairState::Ordinary {
+        report.undecided.push("router$".to_owned());
+    }
+    let is_silent = report.status.router_misses >= Some(MISSES_MAX);
+    report.add_all(is_silent.then_some(Network::RouterSilent));
 }

@@ -1,109 +1,141 @@
-//! Says whether the ring still serves its files while boards are offline.
+//! Finds the problems of the board's state machine, and what boards that are offline stop.
 
 use roundel_base::activity::{Activity, Wait};
-use roundel_base::call::Overview;
+use roundel_base::call::{MemberView, Overview};
+use roundel_base::id::Id;
 use roundel_base::member::Standing;
-use roundel_base::pair::COUNTER_MANDATED;
+use roundel_base::pair::PairState;
 
-use super::alert::{Alert, AlertKind, Severity, Subject};
-use super::board::{name_of, own_name, prefix_of};
-use super::report::{Report, counter};
+use super::board::{Board, OUTAGE};
+use super::problem::{Disk, Impact, Offline, Outage, Problem};
+use super::released;
+use super::report::Report;
 
-pub(super) const KEY: &str = "backups";
-pub(super) const REPOSITORY_KEY: &str = "repository";
-const STOPPED: &str = "Backups have stopped, and so have restores and the drive";
+/// Formats the local time at which a member went offline, if that is known.
+pub(super) type Clock<'a> = &'a dyn Fn(&MemberView) -> Option<String>;
 
-/// Returns the sentence that follows the outage of a board, if the other one has taken over.
-pub(crate) fn reassurance(overview: &Overview) -> &'static str {
-    counter(overview, COUNTER_MANDATED).map_or("", |_| " Backups go on with the other board.")
+/// Adds the problem of a ring that cannot list its files, or of a board that serves nothing.
+pub(super) fn add_stoppage(report: &mut Report) {
+    let (overview, Activity::Waits(awaited)) = (&report.overview, report.status.activity) else {
+        return;
+    };
+    report.add(match awaited {
+        Wait::Data => {
+            let is_holder =
+                |it: &&MemberView| matches!(it.standing, Standing::Member | Standing::Leaving);
+            Outage::NoData(
+                overview
+                    .members
+                    .iter()
+                    .filter(is_holder)
+                    .map(Board::of)
+                    .collect(),
+            )
+        }
+        Wait::Peer => Outage::AwaitsPeer,
+        Wait::Comparison => Outage::Comparing,
+        Wait::Quorum if has_lost_all_replicas(overview) => Outage::AllReplicasOffline,
+        Wait::Quorum => Outage::NoQuorum,
+        Wait::Ring | Wait::Acceptance | Wait::Decision => return,
+    });
 }
 
-/// Returns what to do about an offline board. Its removal is advised only if that loses nothing.
-pub(crate) fn remedy(overview: &Overview, name: &str) -> String {
-    match has_lost_all_replicas(overview) {
-        true => "Check its power and cable.".to_owned(),
-        false => super::data::outage_remedy(name),
+/// Adds the problems of the overview, with what only the whole report shows of them.
+pub(super) fn add_board_problems(report: &mut Report, clock: Clock<'_>) {
+    for trouble in report.overview.health.troubles.clone() {
+        let converted = released::convert(&trouble, &report.me);
+        for (problem, source) in converted.into_iter().zip(released::split(&trouble)) {
+            let problem = complete(problem, report, clock);
+            if let Problem::Disk(Disk::Missing { board, former, .. }) = &problem
+                && let Some(name) = &former.as_ref().unwrap_or(board).name
+            {
+                // The failure of the disk is not resolved when the earlier identity is removed.
+                report
+                    .undecided
+                    .extend([format!("{OUTAGE}{name} ("), format!("board {name} (")]);
+            }
+            report.found.push((problem, Some(source)));
+        }
     }
 }
 
-/// Returns the alert of a board that refuses snapshots of restic.
-pub(super) fn broken_repository(overview: &Overview) -> Option<Alert> {
-    counter(
-        overview,
-        roundel_base::integrity::COUNTER_BROKEN_REPOSITORIES,
-    )?;
-    let (key, text) = (REPOSITORY_KEY.into(), super::data::BROKEN_REPOSITORY.into());
-    Some(Alert::new(
-        AlertKind::ReplicasMissing,
-        Subject::Ring,
-        key,
-        text,
-    ))
+/// Adds the boards that were removed without a report, and still hold up the freeing of space.
+pub(super) fn add_awaited(report: &mut Report) {
+    for (id, name) in report.room.awaited().to_vec() {
+        let is_reported = |it: &(Problem, _)| match &it.0 {
+            Problem::Outage(Outage::Removed { board, .. }) => board.is(&id),
+            _ => false,
+        };
+        let is_member = report.overview.members.iter().any(|it| it.id == id);
+        if !is_member && !report.found.iter().any(is_reported) {
+            report.add(Outage::Awaited(Board::parse(&name)));
+        }
+    }
+}
+
+fn complete(problem: Problem, report: &Report, clock: Clock<'_>) -> Problem {
+    let members = || report.overview.members.iter();
+    let member = |board: &Board| members().find(|it| board.is(&it.id));
+    match problem {
+        Problem::Outage(Outage::Offline(it)) => {
+            let member = member(&it.board);
+            Outage::Offline(Offline {
+                stores_data: member.is_some_and(|it| it.standing.is_storage_member()),
+                is_indispensable: has_lost_all_replicas(&report.overview),
+                impact: member.map(|member| impact(report, clock(member))),
+                ..it
+            })
+            .into()
+        }
+        Problem::Outage(Outage::Removed { board, .. }) => Outage::Removed {
+            replicas: Some(if report.room.has_single_replicas() {
+                1
+            } else {
+                report.online_replicas()
+            }),
+            is_awaited: report.room.awaited().iter().any(|it| board.is(&it.0)),
+            has_successor: members().any(|it| it.alive && it.standing == Standing::Joining),
+            board,
+        }
+        .into(),
+        Problem::Disk(Disk::Missing { board, reason, .. }) => {
+            let at_its_address = |running: &MemberView| {
+                members().find(|it| !it.alive && it.endpoint == running.endpoint)
+            };
+            let former = member(&board).and_then(at_its_address).map(Board::of);
+            Disk::Missing {
+                board,
+                reason,
+                former,
+            }
+            .into()
+        }
+        other => other,
+    }
+}
+
+fn impact(report: &Report, since: Option<String>) -> Impact {
+    let (overview, file_replicas) = (&report.overview, report.room.file_replicas());
+    let stores = overview
+        .members
+        .iter()
+        .filter(|it| it.standing.is_storage_member());
+    let copies = overview.cluster.as_ref().map_or(1, |it| it.copies.into());
+    let replicas_wanted = stores.clone().count().min(copies);
+    let left = replicas_wanted.saturating_sub(stores.clone().filter(|it| !it.alive).count());
+    Impact {
+        since,
+        replicas_left: left.min(file_replicas.unwrap_or(left)),
+        replicas_wanted,
+        is_total: stores.count() <= replicas_wanted && file_replicas.is_none(),
+        has_failed_over: matches!(report.status.pair, PairState::Mandated(_)),
+        stops_strong_keys: overview.strong.trouble(Id::short).is_some(),
+    }
 }
 
 /// Returns whether as many boards are offline as a key has replicas.
-pub(super) fn has_lost_all_replicas(overview: &Overview) -> bool {
+fn has_lost_all_replicas(overview: &Overview) -> bool {
     let members = overview.members.iter();
     let offline = members.filter(|it| !it.alive && it.standing.is_storage_member());
     (overview.cluster.as_ref()).is_some_and(|it| offline.count() >= it.copies.into())
-}
-
-/// Adds the alert of a ring that cannot list its files, or of a board that serves nothing.
-pub(super) fn add_alerts(report: &mut Report) {
-    let overview = &report.overview;
-    let Activity::Waits(awaited) = Activity::of(&overview.counters) else {
-        return;
-    };
-    let of_ring = |kind, text| Alert::new(kind, Subject::Ring, KEY.into(), text);
-    let alert = match awaited {
-        Wait::Data => {
-            let holders = overview
-                .members
-                .iter()
-                .filter(|it| matches!(it.standing, Standing::Member | Standing::Leaving));
-            let offline = Vec::from_iter(holders.map(name_of));
-            let (me, names) = (own_name(overview), offline.join(", "));
-            let text = format!(
-                "No board with all of the ring's data is online, so this one cannot serve it. \
-                 Switch on one of these: {names}. If they are lost, erase no disk, and get the \
-                 files from one with `roundel extract`."
-            );
-            let key = prefix_of(&me) + "NoData";
-            Alert::new(AlertKind::Membership, Subject::Board(me), key, text)
-        }
-        Wait::Peer => {
-            let text = format!(
-                "{STOPPED}: the board that is left cannot tell whether the other has newer files. \
-                 Get the other board working, or choose Continue with this board on the web page, \
-                 or run `roundel nodes --carry-on`."
-            );
-            of_ring(AlertKind::BackupsStopped, text)
-        }
-        Wait::Comparison => {
-            let text = "Both boards have changed files alone, and are comparing them. Files are \
-                    unavailable meanwhile. If this lasts for an hour, switch one board off.";
-            Alert {
-                severity: Severity::Degraded,
-                ..of_ring(AlertKind::Repairing, text.into())
-            }
-        }
-        Wait::Quorum if has_lost_all_replicas(overview) => {
-            let text = format!(
-                "{STOPPED}: some keys and names of files may be only on the boards that are \
-                 offline. Switch those boards on. If you remove them instead, such files are lost, \
-                 even if their content is on the other boards."
-            );
-            of_ring(AlertKind::Membership, text)
-        }
-        Wait::Quorum => {
-            let text = format!(
-                "{STOPPED}: too few boards are online to list files. Switch the offline ones on, \
-                 or remove those that have died with `roundel nodes --forget NAME`."
-            );
-            of_ring(AlertKind::Membership, text)
-        }
-        Wait::Ring | Wait::Acceptance | Wait::Decision => return,
-    };
-    // Its remedy is gentler than that of the offline board, so it comes first.
-    report.alerts.insert(0, alert);
 }

@@ -1,6 +1,6 @@
-//! Reports the replicas that files lack because boards have no room for them.
+//! Reports the replicas that files lack because boards have no room for them, and a full ring.
 //!
-//! One alert stands for all full boards, and depends on the number of boards that have room.
+//! One problem stands for all full boards, and depends on the number of boards that have room.
 //!
 //! | Boards with room | Report |
 //! |---|---|
@@ -9,36 +9,17 @@
 //! | one | a problem, also shortly before the second last board is full |
 //! | none | the ring is full (`room`) |
 
-use roundel_base::call::HealthProblem;
-use roundel_base::integrity::{FileReplicaChoice, Finding};
+use roundel_base::integrity::FileReplicaChoice;
 
-use super::alert::{Alert, AlertKind, Subject};
-use super::purchase::{Disks, amount};
+use super::board::Board;
+use super::problem::{
+    Disk, FULL_KEY, LOW_KEY, Lack, NOTICE, Problem, Room, SECOND_KEY, THIRD_KEY, Trash,
+};
+use super::purchase::Disks;
 use super::report::Report;
 
-/// The prefix of the keys of notices, which are sent once and are no problems.
-pub(crate) const NOTICE: &str = "notice ";
-const SECOND_KEY: &str = "second replica";
-const THIRD_KEY: &str = "third replica";
-
-/// Removes the alerts of the boards that are full for files, and returns their names.
-fn take_full_boards(report: &mut Report) -> Vec<String> {
-    let is_full = |alert: &mut Alert| {
-        let Some(HealthProblem::Data { finding, .. }) = &alert.source else {
-            return false;
-        };
-        *finding == Finding::DiskFullForFiles
-    };
-    let name = |alert: Alert| match alert.subject {
-        Subject::Board(name) => Some(name),
-        _ => None,
-    };
-    let full = report.alerts.extract_if(.., is_full);
-    full.filter_map(name).collect()
-}
-
-/// Replaces the alerts of the full boards by one about the files.
-pub(super) fn add_alerts(report: &mut Report) {
+/// Adds the problems of the files, from the survey and from the boards that have reported full.
+pub(super) fn add_problems(report: &mut Report) {
     let keys = [SECOND_KEY, THIRD_KEY, &format!("{NOTICE}{THIRD_KEY}")].map(|it| format!("{it}$"));
     // An offline board reports nothing about its room.
     if !report.room.has_all_answers() {
@@ -47,62 +28,49 @@ pub(super) fn add_alerts(report: &mut Report) {
     let Some(files) = report.room.files().cloned() else {
         return;
     };
-    let reported = take_full_boards(report);
-    let (full, others): (Vec<_>, Vec<_>) =
-        (files.boards.iter()).partition(|it| it.is_full || reported.contains(&it.name));
+    let reported = Vec::from_iter(report.found.iter().filter_map(|it| match &it.0 {
+        Problem::Disk(Disk::FullForFiles {
+            board,
+            costs_replicas: true,
+        }) => Some(board.clone()),
+        _ => None,
+    }));
+    let (full, others): (Vec<_>, Vec<_>) = (files.boards.iter())
+        .partition(|it| it.is_full || reported.contains(&Board::parse(&it.name)));
     let disks = Disks::of(&files);
-    let advice = |describe: fn(&Disks<'_>) -> String| disks.as_ref().map(describe);
     let smallest = disks.as_ref().map(Disks::smallest);
     let Some(board) = smallest.or(full.first().map(|it| &*it.name)) else {
         return;
     };
-    let alert = |key: &str, text: String, purchase: Option<String>| {
-        let text = format!("{text} {}", purchase.as_deref().unwrap_or_default());
-        let subject = Subject::Board(board.to_owned());
-        Alert {
-            details: purchase.map(|it| serde_json::json!({"purchase": it})),
-            ..Alert::new(
-                AlertKind::DiskSmall,
-                subject,
-                key.into(),
-                text.trim().into(),
-            )
-        }
+    let problem = |lack, purchase: fn(&Disks<'_>) -> String| Room::Replicas {
+        lack,
+        board: Board::parse(board),
+        purchase: disks.as_ref().map(purchase),
     };
-    let remedy = format!("Give {board} a larger disk.");
     let copies = files.bytes_by_replicas.len();
     let second = match others[..] {
         [] => return report.room.note_no_room(),
         _ if copies < 2 => return,
-        [only] => Some(format!(
-            "New files get only one replica, because only {} has room for them. {remedy} Until \
-             then, those files are lost if that one disk fails.",
-            only.name
-        )),
-        _ if report.room.is_second_replica_short() => Some(format!(
-            "New files will soon get only one replica, because only {} are left for files with \
-             two. {remedy}",
-            amount(report.room.two_replica_bytes())
-        )),
-        _ => None,
+        [only] => Some(Lack::Second(Board::parse(&only.name))),
+        _ => (report.room.is_second_replica_short())
+            .then(|| Lack::SecondSoon(report.room.two_replica_bytes())),
     };
-    if let Some(text) = second {
-        let purchase = advice(|it| it.for_second_replica());
-        report.alerts.push(alert(SECOND_KEY, text, purchase));
-    }
+    report.add_all(second.map(|lack| problem(lack, |it| it.for_second_replica())));
     if others.len() != 2 || copies < 3 {
         return;
     }
-    let fact = "New files get two replicas instead of three, because only two boards have room.";
-    let purchase = advice(|it| it.for_third_replica());
     if !reported.is_empty() {
-        let text = format!(
-            "{fact} {remedy} To accept two replicas instead, run `roundel check --file-replicas 2`."
-        );
-        report.alerts.push(alert(THIRD_KEY, text, purchase));
+        report.add(problem(Lack::Third, |it| it.for_third_replica()));
     } else if files.choice == FileReplicaChoice::Unset && report.room.has_all_answers() {
-        let text =
-            format!("{fact} You need not do anything, since they survive the loss of one disk.");
-        (report.notices).push(alert(&format!("{NOTICE}{THIRD_KEY}"), text, purchase));
+        (report.notices).push(problem(Lack::ThirdUnasked, |it| it.for_third_replica()).into());
     }
+}
+
+/// Adds the problem of a ring that is full, or nearly so.
+pub(super) fn add_shortage(report: &mut Report, trash: Option<Trash>) {
+    if !report.room.is_ample {
+        (report.undecided).extend([LOW_KEY, FULL_KEY].map(|key| format!("{key}$")));
+    }
+    let shortage = report.room.shortage(trash, report.status.kept_bytes);
+    report.add_all(shortage.map(Room::Short));
 }

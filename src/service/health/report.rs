@@ -1,97 +1,159 @@
-//! The alerts and the verdict of a ring, and the forms in which readers get them.
+//! The problems and the verdict of a ring, and the result of `get_health`.
 
 use serde_json::{Value, json};
 
 use roundel_base::call::{HealthProblem, Overview, Risk};
-use roundel_base::integrity::Finding;
+use roundel_base::status::BoardStatus;
 
 use super::alert::{Alert, Severity, Subject};
-use super::board;
-use super::room::Room;
-use super::text::describe_problem;
+use super::board::{Board, Reader};
+use super::problem::{Disk, Problem};
+use super::room::Space;
+use super::rules::{self, Links};
+use super::wording::{Wording, sentences};
 
 /// The verdicts, of which the last two are the names of the severities.
 pub(crate) const VERDICTS: [&str; 3] = ["healthy", "degraded", "needs_you"];
-/// UPnP's events are computed from an overview, which carries these figures as counters.
-const ROOM_COUNTER: &str = "file_room_bytes";
-const VERDICT_COUNTER: &str = "verdict";
 
 /// Everything that one board knows about the health of its ring.
 pub struct Report {
-    /// The board's state. Its `troubles` are the alerts.
+    /// The board's state. Its `troubles` are the problems.
     pub(crate) overview: Box<Overview>,
-    pub alerts: Vec<Alert>,
+    pub(crate) status: BoardStatus,
+    /// The board that makes the report.
+    pub(crate) me: Board,
+    /// The problems that have been found, each with the board's own form of it. [`Report::finish`]
+    /// turns them into the entries.
+    pub(super) found: Vec<(Problem, Option<HealthProblem>)>,
+    pub(crate) entries: Vec<Entry>,
     /// The prefixes of the keys whose source has not answered, so that their absence resolves
     /// nothing. One that ends in `$` matches a whole key.
     pub undecided: Vec<String>,
     /// Events of which the owner is told once. They are no problems.
-    pub(crate) notices: Vec<Alert>,
-    pub(super) room: Room,
+    pub(crate) notices: Vec<Problem>,
+    pub(super) room: Space,
     /// Another ring is on the LAN, as the owner means it to be.
     pub(super) is_kept_apart: bool,
 }
 
+/// A problem that no other hides.
+pub(crate) struct Entry {
+    pub(super) problem: Problem,
+    pub(super) source: Option<HealthProblem>,
+    links: Links,
+    /// Its description for a reader who has asked this board.
+    pub(crate) alert: Alert,
+}
+
 impl Report {
-    /// Starts a report with the problems of the board itself.
-    pub(super) fn new(overview: Box<Overview>, room: Room) -> Self {
+    /// Starts a report without problems.
+    pub fn new(overview: Box<Overview>, status: BoardStatus) -> Self {
         Report {
-            alerts: board::alerts(&overview),
+            me: Board::own(&overview),
+            found: Vec::new(),
+            entries: Vec::new(),
             undecided: Vec::new(),
             notices: Vec::new(),
             overview,
-            room,
+            status,
+            room: Space::default(),
             is_kept_apart: false,
         }
     }
 
-    /// Gives the alerts to released callers, whose type has no other variant for a sentence.
-    pub(super) fn fill_troubles(&mut self) {
-        let trouble =
-            |it: &Alert| (it.source.clone()).unwrap_or(HealthProblem::Site(it.text.clone()));
-        self.overview.health.troubles = self.alerts.iter().map(trouble).collect();
+    /// Adds a problem. Readers show them in this order.
+    pub fn add(&mut self, problem: impl Into<Problem>) {
+        self.found.push((problem.into(), None));
     }
 
-    /// Returns the number of alerts that need the owner.
+    pub fn add_all(&mut self, problems: impl IntoIterator<Item = impl Into<Problem>>) {
+        problems.into_iter().for_each(|it| self.add(it));
+    }
+
+    /// Applies the rules to the problems, and describes those that are left.
+    pub fn finish(&mut self) {
+        let found = std::mem::take(&mut self.found);
+        let all = Vec::from_iter(found.iter().map(|it| &it.0));
+        let shown = (0..all.len()).filter(|index| !rules::is_hidden(*index, &all));
+        let (problems, sources): (Vec<_>, Vec<_>) =
+            shown.map(|index| (all[index], &found[index].1)).unzip();
+        let links = Vec::from_iter((0..problems.len()).map(|it| rules::links(it, &problems)));
+        let reader = Reader {
+            me: &self.me,
+            labels: None,
+        };
+        let entry = |index: usize| Entry {
+            problem: problems[index].clone(),
+            source: sources[index].clone(),
+            links: links[index],
+            alert: describe(index, &|it| (problems[it], links[it]), reader),
+        };
+        self.entries = (0..problems.len()).map(entry).collect();
+    }
+
+    /// Describes what has a notification of its own, each with its key in earlier releases if that
+    /// differs. `labels` are as in [`Reader`].
+    pub fn news(&self, labels: &[(Board, Option<String>)]) -> Vec<(Alert, Option<String>)> {
+        let reader = Reader {
+            me: &self.me,
+            labels: Some(labels),
+        };
+        let at = |index: usize| (&self.entries[index].problem, self.entries[index].links);
+        let sent = (0..self.entries.len()).filter(|it| at(*it).1.is_sent);
+        let problems = sent.map(|it| (describe(it, &at, reader), at(it).0.former_key(&self.me)));
+        problems
+            .chain(self.notices.iter().map(|it| (it.describe(reader), None)))
+            .collect()
+    }
+
+    /// Returns the number of problems that need the owner.
     pub(crate) fn urgent_count(&self) -> usize {
-        self.alerts
+        self.entries
             .iter()
-            .filter(|it| it.severity == Severity::NeedsYou)
+            .filter(|it| it.alert.severity == Severity::NeedsYou)
             .count()
     }
 
-    /// Returns the names of the boards whose disks fail their probes.
-    pub(crate) fn failed_disks(&self) -> impl Iterator<Item = &str> {
-        self.alerts
+    /// Returns the boards whose disks fail their probes.
+    pub(crate) fn failed_disks(&self) -> impl Iterator<Item = &Board> {
+        self.entries.iter().filter_map(|it| match &it.problem {
+            Problem::Disk(Disk::Failed(board, _)) => Some(board),
+            _ => None,
+        })
+    }
+
+    /// Describes the problem that blocks the freeing of space, if there is one.
+    pub(crate) fn freeing_obstacle(&self) -> Option<String> {
+        let entry = self
+            .entries
             .iter()
-            .filter_map(|it| match (&it.source, &it.subject) {
-                (
-                    Some(HealthProblem::Data {
-                        finding: Finding::DiskFailed(_),
-                        ..
-                    }),
-                    Subject::Board(name),
-                ) => Some(name.as_str()),
-                _ => None,
-            })
+            .find(|it| rules::blocks_freeing(&it.problem))?;
+        Some(format!(
+            "{}: {}",
+            rules::BLOCKS_FREEING,
+            entry.alert.wording.text()
+        ))
     }
 
     /// Returns the number of replicas on the boards that are online.
-    pub(crate) fn replicas(&self) -> usize {
+    pub(super) fn online_replicas(&self) -> usize {
         let (members, cluster) = (self.overview.members.iter(), &self.overview.cluster);
         let online = members.filter(|it| it.alive && it.standing.is_storage_member());
-        let copies = cluster.as_ref().map_or(1, |it| it.copies.into());
-        (online.count().min(copies)).min(self.file_replicas().unwrap_or(copies))
+        online
+            .count()
+            .min(cluster.as_ref().map_or(1, |it| it.copies.into()))
     }
 
-    /// Returns the fewest replicas that files have on those boards, if some board is full.
-    pub(crate) fn file_replicas(&self) -> Option<usize> {
-        self.room.file_replicas()
+    /// Returns the number of replicas that new files get, for which those boards need room too.
+    pub(crate) fn replicas(&self) -> usize {
+        let online = self.online_replicas();
+        online.min(self.room.file_replicas().unwrap_or(online))
     }
 
-    /// Returns the reason why a ring without alerts is not known to have all its replicas.
+    /// Returns the reason why a ring without problems is not known to have all its replicas.
     pub(crate) fn note(&self) -> Option<&'static str> {
         match self.overview.health.risk {
-            _ if !self.alerts.is_empty() => None,
+            _ if !self.entries.is_empty() => None,
             None if !self.room.lacks_replicas => None,
             Some(Risk::OnlyHolder | Risk::NoRing) => Some(
                 "This board is alone, so nothing is replicated. Plug a second board into the same \
@@ -102,45 +164,50 @@ impl Report {
     }
 
     /// Returns an index into [`VERDICTS`].
-    fn verdict(&self) -> usize {
-        let worst = self.alerts.iter().map(|it| it.severity as usize).max();
+    pub(super) fn verdict(&self) -> usize {
+        let worst = self
+            .entries
+            .iter()
+            .map(|it| it.alert.severity as usize)
+            .max();
         worst.unwrap_or(self.note().is_some().into())
     }
 
+    /// Returns the index of the problem at the end of an entry's chain of causes.
+    pub(super) fn root_cause(&self, entry: &Entry) -> Option<usize> {
+        let chain = std::iter::successors(entry.links.cause, |it| self.entries[it.0].links.cause);
+        chain.take(self.entries.len()).last().map(|it| it.0)
+    }
+
     /// Returns the result of `get_health`.
-    pub(crate) fn to_json(&self) -> Value {
-        let members = self
-            .overview
-            .members
-            .iter()
-            .map(|it| (it.id, board::name_of(it)));
-        let boards = members.chain(self.room.awaited().iter().cloned());
-        let rows = self.alerts.iter().map(|it| {
-            let mut row = json!({"kind": it.kind, "subject": it.subject,
-                "severity": VERDICTS[it.severity as usize], "text": it.text});
-            let is_cause = |other: &Alert| it.cause.as_ref() == Some(&other.key);
-            let cause = self.alerts.iter().position(is_cause);
-            row["headline"] = it.headline().into();
-            row["advice"] = it.advice(cause.map(|index| &self.alerts[index])).into();
-            if let Some(index) = cause {
+    pub fn to_json(&self) -> Value {
+        let members = self.overview.members.iter().map(|it| it.id);
+        let ids = members.chain(self.room.awaited().iter().map(|it| it.0));
+        let rows = self.entries.iter().map(|entry| {
+            let (it, wording) = (&entry.alert, &entry.alert.wording);
+            let mut row = json!({"code": it.code, "kind": it.kind, "subject": it.subject,
+                "severity": VERDICTS[it.severity as usize], "action": it.action,
+                "headline": wording.headline, "advice": wording.advice,
+                "explanation": wording.details, "text": wording.text()});
+            if let Some(index) = self.root_cause(entry) {
                 row["cause"] = index.into();
             }
-            if let Some(details) = &it.details {
-                row["details"] = details.clone();
+            if let Some(data) = &it.data {
+                row["details"] = data.clone();
             }
             match &it.subject {
                 Subject::Hidden => row["hidden"] = true.into(),
-                Subject::Board(name) => {
-                    row["node"] = json!(boards.clone().find(|it| it.1 == *name).map(|it| it.0));
-                }
+                Subject::Board(board) => row["node"] = json!(ids.clone().find(|it| board.is(it))),
                 _ => {}
             }
             row
         });
+        let texts = self.entries.iter().map(|it| it.alert.wording.text());
         let mut result = json!({"verdict": VERDICTS[self.verdict()],
-            "problems": problems(&self.overview), "alerts": Value::from_iter(rows),
-            "note": self.note(), "room_mib": mib_or_free(self.room.bytes(), &self.overview)});
-        if let Some(replicas) = self.file_replicas() {
+            "problems": Value::from_iter(texts), "alerts": Value::from_iter(rows),
+            "note": self.note(),
+            "room_mib": mib_or_free(self.room.bytes(), &self.overview)});
+        if let Some(replicas) = self.room.file_replicas() {
             result["file_replicas"] = replicas.into();
         }
         if self.is_kept_apart {
@@ -148,39 +215,35 @@ impl Report {
         }
         result
     }
+}
 
-    /// Returns the overview from which [`verdict`] and [`room_mib`] read this report.
-    pub(super) fn into_evented(self) -> Box<Overview> {
-        let (verdict, mut overview) = (self.verdict() as u64, self.overview);
-        overview.counters.push((VERDICT_COUNTER, verdict));
-        (overview.counters).extend(self.room.bytes().map(|it| (ROOM_COUNTER, it)));
-        overview
+/// Describes a problem. The remedy of its cause comes before its own. Causes form no cycle.
+fn describe<'a>(
+    index: usize,
+    at: &dyn Fn(usize) -> (&'a Problem, Links),
+    reader: Reader<'_>,
+) -> Alert {
+    let (problem, links) = at(index);
+    let mut alert = problem.describe(reader);
+    let chain = std::iter::successors(links.cause, |it| at(it.0).1.cause);
+    if let Some(((cause, words), (root, _))) = links.cause.zip(chain.last()) {
+        let [cause, root] = [cause, root].map(|it| at(it).0.describe(reader).wording);
+        let own = alert.wording;
+        alert.wording = Wording::new(
+            own.headline,
+            format!("Solve this first: {}.", root.headline),
+            sentences([
+                format!("{words}: {}", cause.summary()),
+                format!("If the problem remains: {}", own.advice),
+                own.details,
+            ]),
+        );
     }
-}
-
-/// Returns the texts of the problems in an overview.
-pub(crate) fn problems(overview: &Overview) -> Vec<String> {
-    overview
-        .health
-        .troubles
-        .iter()
-        .map(describe_problem)
-        .collect()
-}
-
-/// Returns the verdict of an overview, which may come straight from a board.
-pub(crate) fn verdict(overview: &Overview) -> &'static str {
-    let known = counter(overview, VERDICT_COUNTER).and_then(|it| VERDICTS.get(it as usize));
-    let of_board = || VERDICTS[Report::new(overview.clone().into(), Room::default()).verdict()];
-    known.copied().unwrap_or_else(of_board)
-}
-
-pub(crate) fn room_mib(overview: &Overview) -> u32 {
-    mib_or_free(counter(overview, ROOM_COUNTER), overview)
+    alert
 }
 
 /// Before a ring stores files, the room is the free space of this board.
-fn mib_or_free(room_bytes: Option<u64>, overview: &Overview) -> u32 {
+pub(super) fn mib_or_free(room_bytes: Option<u64>, overview: &Overview) -> u32 {
     let bytes = room_bytes.or(counter(overview, "store_free_bytes"));
     u32::try_from(bytes.unwrap_or(0) >> 20).unwrap_or(u32::MAX)
 }

@@ -8,12 +8,9 @@ use roundel_base::capacity::with_at_least;
 use roundel_base::id::Id;
 use roundel_base::integrity::FileReplicas;
 
-use super::alert::{Alert, AlertKind, Subject};
+use super::problem::{Fullness, Shortage, Trash};
 use super::purchase::Disks;
 
-/// Older releases sent this warning for rings with history, under this key.
-pub(super) const LOW_KEY: &str = "history";
-pub(super) const FULL_KEY: &str = "ring full";
 /// A ring counts as holding at least this much. So under 32 MiB, which is two packs of a backup
 /// program, room is always low.
 const STORED_BYTES_MIN: u64 = 9 * (32 << 20);
@@ -22,7 +19,7 @@ const LAG_BYTES_MAX: u64 = 32_000_000;
 
 /// The last survey of the boards' space, and what follows from it.
 #[derive(Clone, Default)]
-pub(super) struct Room {
+pub(super) struct Space {
     /// `None` until the first survey has ended.
     files: Option<FileReplicas>,
     pub(super) is_low: bool,
@@ -36,7 +33,7 @@ pub(super) struct Room {
     are_all_online: bool,
 }
 
-impl Room {
+impl Space {
     /// Takes the result of a survey. A board that is offline may be the one with the least room.
     pub(super) fn update(&mut self, files: FileReplicas, are_all_online: bool) {
         let usage = &files.usage;
@@ -120,44 +117,21 @@ impl Room {
             .map_or(&[], |it| &it.usage.freeing_waits_for)
     }
 
-    pub(super) fn alert(&self, history_advice: Option<&str>) -> Option<Alert> {
+    pub(super) fn shortage(&self, trash: Option<Trash>, kept_bytes: u64) -> Option<Shortage> {
         let files = self.files.as_ref().filter(|_| self.is_low)?;
-        let (kind, key, fact) = match self.is_full {
-            true if files.usage.writable_bytes >= STORED_BYTES_MIN / 9 => (
-                AlertKind::RingFull,
-                FULL_KEY,
-                "The ring is nearly full, and has refused an upload",
-            ),
-            true => (
-                AlertKind::RingFull,
-                FULL_KEY,
-                "The ring is full, and refuses uploads",
-            ),
-            false => (AlertKind::RoomLow, LOW_KEY, "The ring is nearly full"),
-        };
-        if has_an_eighth(files) {
-            let text = format!(
-                "{fact}. The board that is offline or lacks its disk may still be short of room. \
-                 Repair it first, or replace it by one with a larger disk."
-            );
-            return Some(Alert {
-                fact_sentences: 2,
-                ..Alert::new(kind, Subject::Ring, key.into(), text)
-            });
-        }
-        let purchase = Disks::of(files).map(|it| it.for_more_room());
-        let mut text = format!(
-            "{fact}. Only {} MB are left for files. Remove files or old backups, or use larger \
-             disks.",
-            files.usage.writable_bytes / 1_000_000,
-        );
-        text.extend(purchase.iter().map(|it| format!(" {it}")));
-        text.extend(history_advice.map(|it| format!(" {it}.")));
-        text += " The room of removed files comes back about 20 minutes later.";
-        Some(Alert {
-            details: purchase.map(|it| serde_json::json!({"purchase": it})),
-            fact_sentences: 2,
-            ..Alert::new(kind, Subject::Ring, key.into(), text)
+        let left_bytes = (!has_an_eighth(files)).then_some(files.usage.writable_bytes);
+        Some(Shortage {
+            fullness: match self.is_full {
+                true if files.usage.writable_bytes >= STORED_BYTES_MIN / 9 => Fullness::Refused,
+                true => Fullness::Full,
+                false => Fullness::Low,
+            },
+            left_bytes,
+            purchase: left_bytes
+                .and(Disks::of(files))
+                .map(|it| it.for_more_room()),
+            trash,
+            kept_bytes,
         })
     }
 }
@@ -176,7 +150,7 @@ mod tests {
     use super::*;
 
     /// Each board is given by its stored and its free GiB, or is offline.
-    fn update(room: &mut Room, boards: &[Option<(u64, u64)>]) {
+    fn update(room: &mut Space, boards: &[Option<(u64, u64)>]) {
         let space = |it: &Option<(u64, u64)>| BoardSpace {
             name: "attic".into(),
             usage: it.map(|(stored, free)| StoreUsage {
@@ -192,27 +166,27 @@ mod tests {
 
     #[test]
     fn full_card_is_no_lack_of_room_even_while_the_disk_is_offline() {
-        let mut room = Room::default();
+        let mut room = Space::default();
         for disk in [Some((500, 500)), None] {
             update(&mut room, &[disk, Some((20, 0))]);
-            assert!(room.alert(None).is_none());
+            assert!(room.shortage(None, 0).is_none());
             assert_eq!(room.file_replicas(), Some(disk.is_some().into()));
         }
     }
 
     #[test]
     fn second_replica_is_short_before_the_smaller_disk_is_full() {
-        let mut room = Room::default();
+        let mut room = Space::default();
         for (free, other_free, is_short) in [(20, 900, false), (9, 900, true), (9, 10, false)] {
             update(&mut room, &[Some((100, free)), Some((100, other_free))]);
             assert_eq!(room.is_second_replica_short(), is_short, "{free}");
         }
-        assert!(room.alert(None).is_some());
+        assert!(room.shortage(None, 0).is_some());
     }
 
     #[test]
     fn room_is_low_under_a_tenth_until_all_boards_show_over_an_eighth() {
-        let mut room = Room::default();
+        let mut room = Space::default();
         for (percent, are_all_online, is_low) in [
             (11, true, false),
             (9, true, true),
@@ -222,8 +196,10 @@ mod tests {
         ] {
             let board = Some((100 - percent, percent));
             update(&mut room, &[board, board.filter(|_| are_all_online)]);
-            assert_eq!(room.alert(None).is_some(), is_low, "{percent}");
-            let is_blamed = room.alert(None).is_some_and(|it| it.text.contains("attic"));
+            assert_eq!(room.shortage(None, 0).is_some(), is_low, "{percent}");
+            let is_blamed = room
+                .shortage(None, 0)
+                .is_some_and(|it| it.purchase.is_some());
             assert_eq!(is_blamed, is_low && are_all_online, "{percent}");
         }
     }

@@ -12,9 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::call::{Call, Overview, Reply};
 use roundel_base::id::Id;
+use roundel_base::status::BoardStatus;
 use roundel_security::hex;
 
 use super::Health;
+use super::board::{Board, Reader};
+use super::problem::{Problem, Relayed, System};
 use crate::Topic;
 use crate::race;
 
@@ -28,16 +31,34 @@ const SMALL_RING_MAX: usize = 8;
 
 /// A board's reply to a survey: its own observations, merged with those of other boards.
 #[derive(Serialize, Deserialize)]
-struct Observations {
+pub(super) struct Observations {
     is_low: bool,
     is_full: bool,
     token_uses: BTreeMap<String, bool>,
-    /// The problems of its own settings, image and updates.
+    /// The problems of its own settings, image and updates. Earlier releases send only the texts.
+    #[serde(default)]
+    problems: Option<Vec<Relayed>>,
     texts: Vec<String>,
     #[serde(default)]
     has_missed_time: bool,
     #[serde(default)]
-    has_unused_disk: bool,
+    pub(super) has_unused_disk: bool,
+}
+
+impl Observations {
+    /// Returns the problems of the board that has answered.
+    pub(super) fn problems_of(&self, board: &Board) -> Vec<System> {
+        match self.problems.clone() {
+            Some(all) => {
+                Vec::from_iter(all.into_iter().map(|it| System::Relayed(board.clone(), it)))
+            }
+            None => Vec::from_iter(
+                self.texts
+                    .iter()
+                    .map(|it| System::RelayedText(board.clone(), it.clone())),
+            ),
+        }
+    }
 }
 
 impl Health<'_> {
@@ -60,10 +81,22 @@ impl Health<'_> {
         let &[is_ample] = Topic::Health.payload(request)? else {
             return None;
         };
-        let overview = self.service.overview().await.ok()?;
-        let mut texts = self.own_problems(&overview);
-        texts.extend(self.failed_update(&overview).map(|it| it.text));
-        texts.extend(self.service.failover().unusable_address());
+        let (overview, status) = self.ask_board().await.ok()?;
+        let reader = Reader {
+            me: &Board::own(&overview),
+            labels: None,
+        };
+        let system = self
+            .system_problems(&overview, &status)
+            .into_iter()
+            .map(Problem::from);
+        let all = system.chain(
+            self.service
+                .failover()
+                .problem_of_holder()
+                .map(Problem::from),
+        );
+        let problems = Vec::from_iter(all.map(|it| Relayed::from(it.describe(reader))));
         let mut state = self.state();
         if is_ample == 1 {
             (state.room.is_low, state.room.is_full) = (false, false);
@@ -72,7 +105,8 @@ impl Health<'_> {
             is_low: state.room.is_low,
             is_full: state.room.is_full,
             token_uses: state.token_uses.clone(),
-            texts,
+            texts: problems.iter().map(|it| it.wording.text()).collect(),
+            problems: Some(problems),
             has_unused_disk: self.has_unused_disk(),
             has_missed_time: state.has_missed_time,
         };
@@ -80,7 +114,7 @@ impl Health<'_> {
     }
 
     /// Renews the facts that are old, unless that takes long.
-    pub(super) async fn survey(&self, overview: &Overview) {
+    pub(super) async fn survey(&self, overview: &Overview, status: &BoardStatus) {
         let online = Vec::from_iter(overview.members.iter().map(|it| it.alive));
         let (now, age_max) = (self.service.now().time, AGE_MAX * online.len() as u32);
         let is_recent = |it: &(_, Vec<bool>)| now.since(it.0) < age_max && it.1 == online;
@@ -95,9 +129,7 @@ impl Health<'_> {
         tokio::join!(
             boards,
             histories.refresh(),
-            self.list_waiting(overview),
-            self.list_outsiders(overview),
-            self.list_excluded(overview)
+            self.list_visitors(status.admission)
         );
     }
 
@@ -119,8 +151,7 @@ impl Health<'_> {
         let is_small = overview.members.len() <= SMALL_RING_MAX;
         let is_current =
             |id: &Id| is_small && overview.members.iter().any(|it| it.id == *id && it.alive);
-        self.state().peer_texts.retain(|id, _| is_current(id));
-        self.state().unused_disks.retain(|id, _| is_current(id));
+        self.state().peers.retain(|id, _| is_current(id));
         if !(is_small || was_low || is_short || self.service.program_alerts().has_expiring_token())
         {
             return;
@@ -136,14 +167,13 @@ impl Health<'_> {
                 && let Ok(theirs) = serde_json::from_slice::<Observations>(&answer)
             {
                 let mut state = self.state();
-                state.peer_texts.insert(dest, theirs.texts);
-                state.unused_disks.insert(dest, theirs.has_unused_disk);
                 state.has_missed_time |= theirs.has_missed_time;
                 state.room.is_low |= theirs.is_low;
                 state.room.is_full |= theirs.is_full;
-                for (id, is_refused) in theirs.token_uses {
-                    *state.token_uses.entry(id).or_default() |= is_refused;
+                for (id, is_refused) in &theirs.token_uses {
+                    *state.token_uses.entry(id.clone()).or_default() |= is_refused;
                 }
+                state.peers.insert(dest, theirs);
             }
         }
     }

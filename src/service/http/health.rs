@@ -39,7 +39,9 @@ impl Service {
             overview.members.iter().filter(|it| it.alive).count()
         });
         let ready = state == NodeState::Active
-            && overview.is_some_and(|it| Activity::of(&it.counters) != Activity::Out)
+            && report
+                .as_ref()
+                .is_some_and(|it| it.status.activity != Activity::Out)
             && matches!(store, "open" | "read-only" | "diskless");
         let at_startup = || self.env().system_problems().len();
         let health = Health {

@@ -308,7 +308,7 @@ fn write_board_metrics(page: &mut String, report: &Report) {
             "under_replicated" => health.under_replicated,
             "diskless" => (health.store == "diskless").into(),
             "safe_to_unplug" => health.risk.is_none().into(),
-            "problems" => report.alerts.len() as u64,
+            "problems" => report.entries.len() as u64,
             other => counted(other),
         };
         write_metric(page, "gauge", name, help, value);
@@ -316,7 +316,7 @@ fn write_board_metrics(page: &mut String, report: &Report) {
     let help = "1 for each board of the ring whose disk has failed.";
     telemetry::head(page, "gauge", "roundel_disk_failed", help);
     for name in report.failed_disks() {
-        let name = name.replace('\\', "\\\\").replace('"', "\\\"");
+        let name = name.to_string().replace('\\', "\\\\").replace('"', "\\\"");
         write_line(
             page,
             format_args!("roundel_disk_failed{{board=\"{name}\"}} 1"),

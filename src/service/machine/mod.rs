@@ -117,15 +117,4 @@ impl Environment {
         let of_disks = self.installer.machine().map(Machine::problems);
         [&of_disks.unwrap_or_default()[..], &self.problems].concat()
     }
-
-    /// Describes the problems of this board that its state machine does not know.
-    pub(crate) fn problem_texts(&self) -> Vec<String> {
-        let engine = self.engine.trouble();
-        let engine = engine.map(|why| format!("No script can run on this board: {why}."));
-        self.system_problems()
-            .iter()
-            .map(ToString::to_string)
-            .chain(engine)
-            .collect()
-    }
 }

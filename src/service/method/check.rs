@@ -184,7 +184,7 @@ fn board_row(board: &BoardData) -> Value {
         .findings
         .iter()
         .filter(|it| !matches!(it, Finding::FullAsAccepted | Finding::Kept(..)))
-        .map(|it| describe_finding(Some(name), it));
+        .map(|it| describe_finding(name, it));
     let kept = data
         .findings
         .iter()
@@ -192,6 +192,6 @@ fn board_row(board: &BoardData) -> Value {
     json!({"id": id, "name": name, "state": state, "busy": data.is_busy,
         "percent": data.scrub_percent, "verified_ms": data.verified_ms,
         "damage_found": data.damage_count, "set_aside": data.aside_count,
-        "kept": kept.map(|it| describe_finding(Some(name), it)),
+        "kept": kept.map(|it| describe_finding(name, it)),
         "problems": problems.collect::<Value>()})
 }

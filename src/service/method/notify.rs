@@ -49,8 +49,8 @@ pub(super) const METHODS: &[Method] = &[
         "get_health",
         NotifyMethod::Health,
         &[],
-        "{verdict, problems, alerts: [{kind, subject, severity, headline, advice, text, \
-         details?}], note, room_mib, file_replicas?, kept_apart?}",
+        "{verdict, problems, alerts: [{code, kind, subject, severity, action, headline, advice, \
+         explanation, text, details?}], note, room_mib, file_replicas?, kept_apart?}",
         "Gives the verdict (healthy, degraded or needs_you), the problems and the room for files.",
     ),
     method(

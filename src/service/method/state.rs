@@ -151,7 +151,7 @@ pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) ->
                 medium: env.medium.as_ref(),
                 problems: &env.system_problems(),
                 clock_set: (env.entrance.is_clock_set)(),
-                activity: roundel_base::activity::Activity::of(&overview.counters).as_str(),
+                activity: crate::health::status_of(overview).activity.as_str(),
                 waiting_to_join: is_waiting_to_join(env, overview),
                 image: env.installer.image(),
             }),
@@ -178,9 +178,7 @@ pub fn awaits_admission(env: &Environment, overview: &Overview) -> bool {
     let is_outside = |(cluster, id, _): &(Name, Id, _)| {
         *cluster == env.cluster_name && overview.members.iter().all(|it| it.id != *id)
     };
-    overview
-        .counters
-        .contains(&(roundel_base::keys::COUNTER_AWAITS_ADMISSION, 1))
+    crate::health::status_of(overview).admission.is_asking
         && (env.discovered)().iter().any(is_outside)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! It has lines `NAME=VALUE`; `web/assets/backup/job.sh` writes them.
 
-use roundel_base::text::counted;
+use crate::health::problem::JobFault;
 
 /// The characters of a folder's path that a problem repeats.
 const PATH_CHARS_MAX: usize = 80;
@@ -10,8 +10,7 @@ const PATH_CHARS_MAX: usize = 80;
 /// A run that has made no good backup.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Fault {
-    /// Continues "The backup of NAME" with a fact and a sentence of advice.
-    pub(super) text: String,
+    pub(super) cause: JobFault,
     /// The time of the last good backup by the computer's clock, if there was one.
     pub(super) good_ms: Option<u64>,
 }
@@ -30,7 +29,7 @@ pub(super) fn fault_of(report: &[u8]) -> Option<Fault> {
             .and_then(|it| it.parse::<u64>().ok())
             .filter(|it| *it > 0)
     };
-    let text = match value("state")? {
+    let cause = match value("state")? {
         "good" => return None,
         "missing" => {
             let path = value("missing").unwrap_or_default().chars();
@@ -38,20 +37,21 @@ pub(super) fn fault_of(report: &[u8]) -> Option<Fault> {
                 path.filter(|it| !it.is_control() && *it != '`')
                     .take(PATH_CHARS_MAX),
             );
-            format!("has stopped. Its folder {path} is missing, empty or unreadable.")
+            JobFault::FolderMissing { path }
         }
-        "incomplete" => {
-            let files = counted(number("locked").unwrap_or(0), "file");
-            let what = number("closed").map_or(files, |it| counted(it, "folder"));
-            format!("is incomplete. It lacks {what} that the computer cannot read.")
-        }
-        "shrunk" => "has shrunk by over a third. Check whether the computer has lost files.".into(),
-        "unscheduled" => "does not run daily. Start its scheduler, and set it up again.".into(),
-        "damaged" => "is damaged. It cannot be fully restored until you repair it.".into(),
-        _ => "has failed. Newer files are not backed up.".into(),
+        "incomplete" => match number("closed") {
+            Some(count) => JobFault::FoldersUnreadable { count },
+            None => JobFault::FilesUnreadable {
+                count: number("locked").unwrap_or(0),
+            },
+        },
+        "shrunk" => JobFault::Shrunk,
+        "unscheduled" => JobFault::Unscheduled,
+        "damaged" => JobFault::Damaged,
+        _ => JobFault::Failed,
     };
     let good_ms = number("good_s").map(|it| it.saturating_mul(1_000));
-    Some(Fault { text, good_ms })
+    Some(Fault { cause, good_ms })
 }
 
 #[cfg(test)]
@@ -68,7 +68,8 @@ mod tests {
             [None, None]
         );
         let fault = fault_of(b"state=incomplete\nlocked=3\nclosed=1\ngood_s=7").unwrap();
-        assert!(fault.text.contains("lacks 1 folder") && fault.good_ms == Some(7_000));
-        assert!(fault_of(b"state=new").unwrap().text.contains("has failed"));
+        assert_eq!(fault.cause, JobFault::FoldersUnreadable { count: 1 });
+        assert_eq!(fault.good_ms, Some(7_000));
+        assert_eq!(fault_of(b"state=new").unwrap().cause, JobFault::Failed);
     }
 }

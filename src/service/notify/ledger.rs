@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::outbox::Outbox;
+use crate::health::problem::JobFault;
 
 /// While a problem is open, the clock is saved this often, so that restarts delay no reminder.
 const CLOCK_SAVE_MS: u64 = 6 * 3_600_000;
@@ -31,8 +32,10 @@ pub(super) struct Ledger {
     pub(super) outboxes: BTreeMap<String, Outbox>,
     /// The buckets that lack an expected write, with the time of their last one.
     pub(super) stale: BTreeMap<String, u64>,
-    /// The buckets whose job has reported a fault, with its description.
+    /// The buckets whose job has reported a fault, with the words that earlier releases show.
     pub(super) faults: BTreeMap<String, String>,
+    /// The same as values. An earlier release drops these.
+    pub(super) job_faults: BTreeMap<String, JobFault>,
 }
 
 impl Ledger {

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `definition` | targets and expected writes, as they are stored in the program |
 //! | `format` | the request for each service, and the meaning of its response |
-//! | `problem` | words the alerts of one board for a phone |
+//! | `problem` | collects the problems of one board for a phone |
 //! | `outbox` | decides what one target is told, and when |
 //! | `ledger` | the outboxes, as boards store, exchange and merge them |
 //! | `round` | chooses the sender, collects the problems and delivers |

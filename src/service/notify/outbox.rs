@@ -5,17 +5,19 @@
 //! after a quiet hour. No messages are queued. Each attempt describes the difference between the
 //! problems and what the owner was last told, so an outage of the receiver takes no memory.
 //!
+//! A problem is announced only while it is present. One that has ended before it could be sent is
+//! mentioned once it closes, unless it opened on a board that reached neither a peer nor a router.
+//!
 //! A *notice* is sent only when it first opens. It has no reminder and no resolution.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use roundel_base::text::details;
-
 use super::format::{Event, Undelivered};
 use super::problem::Problems;
-use crate::health::{NOTICE, OUTAGE};
+use crate::health::problem::NOTICE;
+use crate::health::{OUTAGE, Wording};
 
 const REPEAT_S: u64 = 7 * 86_400;
 const QUIET_S: u64 = 3_600;
@@ -32,9 +34,14 @@ const RETRY_AFTER_S_MAX: u64 = 86_400;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Entry {
+    /// The forms that earlier releases read. The oldest have no summary.
     text: String,
-    /// Empty if a board of an older release has described the problem.
     summary: String,
+    /// `None` if a board of an earlier release has described the problem. Kept only while it is
+    /// needed, so that closed problems take little room.
+    wording: Option<Wording>,
+    /// The problem opened while the sender reached neither a peer nor a router.
+    is_unconfirmed: bool,
     is_present: bool,
     /// The last change of `is_present`.
     changed_s: u64,
@@ -59,26 +66,32 @@ impl Entry {
     }
 
     fn line(&self, now_s: u64, ending: Option<String>) -> Option<String> {
-        let text = &self.text;
-        let first = text.split_inclusive(". ").next().unwrap_or(text).trim_end();
         // A phone shows the first line, and folds the rest away.
-        let text = match details(text, &self.summary).as_str() {
-            _ if self.summary.is_empty() => text.clone(),
-            "" => self.summary.clone(),
-            rest => format!("{}\nDetails: {rest}", self.summary),
+        let (text, headline) = match &self.wording {
+            Some(it) if it.details.is_empty() => (it.summary(), format!("{}.", it.headline)),
+            Some(it) => (
+                format!("{}\nDetails: {}", it.summary(), it.details),
+                format!("{}.", it.headline),
+            ),
+            None if self.summary.is_empty() => (self.text.clone(), format!("“{}”", self.text)),
+            None => (
+                format!("{}\nDetails: {}", self.summary, self.text),
+                format!("“{}”", self.summary),
+            ),
         };
         let is_old = self
             .sent_s
             .is_some_and(|it| now_s.saturating_sub(it) >= REPEAT_S);
         Some(match (self.is_open, self.is_unsent) {
+            (true, _) if !self.is_present => return None,
             (true, true) if self.score >= FLAPPING_SCORE => format!(
                 "{text} This keeps coming and going, so it counts as resolved only after a quiet \
                  hour."
             ),
             (true, true) => text,
             (true, false) if is_old => format!("Still open: {text}"),
-            (false, true) => format!("Resolved before it could be sent: {first}"),
-            (false, false) if self.is_reported => ending.unwrap_or(format!("Resolved: {first}")),
+            (false, true) => format!("Resolved before it could be sent: {headline}"),
+            (false, false) if self.is_reported => ending.unwrap_or(format!("Resolved: {headline}")),
             _ => return None,
         })
     }
@@ -127,6 +140,7 @@ impl Outbox {
                 let entry = self.entries.entry(key.clone()).or_insert(new);
                 entry.text.clone_from(text);
                 entry.summary = problems.summaries.get(key).cloned().unwrap_or_default();
+                entry.wording = problems.wordings.get(key).cloned();
             }
         }
         let mut known = Vec::new();
@@ -157,7 +171,8 @@ impl Outbox {
             .filter(|it| has_changed && it.is_due(now_s, after_s))
         {
             entry.is_open = entry.is_present;
-            entry.is_unsent |= entry.is_open;
+            entry.is_unsent = entry.is_open || (entry.is_unsent && !entry.is_unconfirmed);
+            entry.is_unconfirmed = entry.is_open && problems.is_isolated;
             entry.score = entry.score.saturating_add(entry.is_open.into());
         }
         has_changed
@@ -171,6 +186,10 @@ impl Outbox {
             .min_by_key(|it| it.1.changed_s)
             .map(|it| it.0.clone());
         self.entries.len() < ENTRIES_MAX || oldest.and_then(|it| self.entries.remove(&it)).is_some()
+    }
+
+    pub(super) fn is_open(&self, key: &str) -> bool {
+        self.entries.get(key).is_some_and(|it| it.is_open)
     }
 
     pub(super) fn has_open_problem(&self) -> bool {
@@ -210,6 +229,7 @@ impl Outbox {
             if let Some(entry) = self.entries.get_mut(key) {
                 entry.is_unsent = entry.is_open && !is_open;
                 (entry.is_reported, entry.sent_s) = (*is_open, Some(now_s));
+                entry.wording.take_if(|_| !entry.is_open);
             }
         }
     }
@@ -229,7 +249,12 @@ impl Outbox {
     /// dropped: a board whose own cable was pulled takes all others for offline.
     pub(super) fn absorb(&mut self, other: Outbox) {
         for (key, entry) in other.entries {
-            let rank = |it: &Entry| (it.sent_s, it.is_unsent && !key.starts_with(OUTAGE));
+            let rank = |it: &Entry| {
+                (
+                    it.sent_s,
+                    it.is_unsent && !it.is_unconfirmed && !key.starts_with(OUTAGE),
+                )
+            };
             let own = self.entries.get(&key).map(rank);
             if rank(&entry) > own.unwrap_or_default() && (own.is_some() || self.make_room()) {
                 self.entries.insert(key, entry);
@@ -245,13 +270,11 @@ mod tests {
     const DAY_S: u64 = 86_400;
 
     fn problems(keys: &[String]) -> Problems {
-        let texts = keys
-            .iter()
-            .map(|it| (it.clone(), format!("{it} fails. Fix it.")));
-        Problems {
-            texts: texts.collect(),
-            ..Problems::default()
+        let mut problems = Problems::default();
+        for key in keys {
+            problems.add(key, &Wording::new(format!("{key} fails"), "Fix it.", ""));
         }
+        problems
     }
 
     /// Returns the messages of eight days. `state` says whether a problem is present, if known.
@@ -303,15 +326,41 @@ mod tests {
     }
 
     #[test]
-    fn message_begins_with_the_summary_and_does_not_repeat_it() {
-        for (summary, expected) in [
-            ("a fails. Fix it.", "a fails. Fix it."),
-            ("a fails. Look.", "a fails. Look.\nDetails: Fix it."),
+    fn message_and_resolution_keep_the_headline_whole() {
+        let (mut outbox, mut now) = (Outbox::default(), Problems::default());
+        now.add(
+            "a",
+            &Wording::new("Dr. Pi 1: attic is offline", "Look.", "Fix it."),
+        );
+        for expected in [
+            "Dr. Pi 1: attic is offline. Look.\nDetails: Fix it.",
+            "Resolved: Dr. Pi 1: attic is offline.",
         ] {
-            let (mut outbox, mut now) = (Outbox::default(), problems(&["a".into()]));
-            now.summaries.insert("a".into(), summary.into());
-            outbox.observe(0, 0, &now);
-            assert_eq!(outbox.message(0, |_| None).text, expected);
+            outbox.observe(0, 0, &std::mem::take(&mut now));
+            let message = outbox.message(0, |_| None);
+            assert_eq!(message.text, expected);
+            outbox.note_delivered(0, &message);
+        }
+    }
+
+    #[test]
+    fn problem_that_has_ended_is_not_announced_as_open() {
+        let sent = messages(|it| Some(it < 300), 310);
+        assert_eq!(sent, ["420 Resolved before it could be"]);
+    }
+
+    #[test]
+    fn belief_of_an_isolated_board_is_no_news_on_either_side() {
+        let (mut outbox, mut other) = (Outbox::default(), Outbox::default());
+        let isolated = Problems {
+            is_isolated: true,
+            ..problems(&["backups".into()])
+        };
+        outbox.observe(0, 0, &isolated);
+        other.absorb(outbox.clone());
+        for mut outbox in [outbox, other] {
+            outbox.observe(10, 0, &problems(&[]));
+            assert_eq!(outbox.message(10, |_| None).text, "");
         }
     }
 

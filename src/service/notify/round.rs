@@ -3,6 +3,8 @@
 //! The sender is the first online board that answers, in the order of their ids, rotated by the
 //! ledger's turn. Each request and each answer carries the ledger, and the sender passes it on
 //! before and after a delivery. Each side of a split has a sender. Older releases do not answer.
+//!
+//! A board that has lost its own connection takes no part until it has found its peers again.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -20,16 +22,21 @@ use roundel_base::sync::lock;
 use super::definition::{Definitions, Target};
 use super::format::{Event, Format, Undelivered};
 use super::ledger::Ledger;
-use super::problem::{Problems, UNDELIVERED};
+use super::problem::Problems;
 use super::{FallbackTargets, Notifier};
 use crate::Topic;
-use crate::health::{OUTAGE, Report, name_of, prefix_of, prefix_of_namesakes};
+use crate::health::problem::Access;
+use crate::health::{Board, OUTAGE, Report};
 use crate::program::device::Post;
 use crate::race;
 use crate::rpc::join_all;
 
 /// Leaves room for a resolver that needs its second server.
 const DELIVERY_TIME_MAX: Duration = Duration::from_secs(30);
+/// An isolated board tries briefly and seldom. An attempt that is under way when its cable returns
+/// would deliver what is no longer true.
+const ISOLATED_TIME_MAX: Duration = Duration::from_secs(5);
+const ISOLATED_PAUSE: Duration = Duration::from_secs(600);
 /// With the time between rounds, this stays below Uptime Kuma's default of a minute.
 const HEARTBEAT_S: u64 = 40;
 /// A board that has lost its disk leaves the first alarm to the rest of its ring.
@@ -49,7 +56,7 @@ impl Notifier<'_> {
     /// Runs rounds until there is nothing left to watch.
     pub(super) async fn run_rounds(&self, fallback: &FallbackTargets) {
         let mut last = self.service.now().time;
-        let mut pause = Duration::ZERO;
+        let (mut pause, mut isolated_until) = (Duration::ZERO, last);
         loop {
             self.service.sleep(pause).await;
             let mut definitions = self.definitions();
@@ -64,7 +71,7 @@ impl Notifier<'_> {
             }
             pause = definitions.period();
             // A board that has just started must first meet the others, who know what was sent.
-            if overview.uptime < 3 * pause {
+            if overview.uptime < 3 * pause || report.status.uplink.is_cut_off {
                 continue;
             }
             let surveyed = self.survey(&report).await;
@@ -80,9 +87,14 @@ impl Notifier<'_> {
                 self.observe(&definitions, &problems, elapsed, peers.len());
                 // If this board dies while it sends, the next must know that there was an alarm.
                 let before = self.share(&peers, before).await;
+                if may_be_unplugged(&report) && now < isolated_until {
+                    continue;
+                }
                 let deliver = |target| self.deliver(target, &report, &problems, pause);
                 let failures = join_all(definitions.targets.iter().map(deliver)).await;
-                if failures.contains(&true) {
+                if failures.contains(&true) && may_be_unplugged(&report) {
+                    isolated_until = now + ISOLATED_PAUSE;
+                } else if failures.contains(&true) {
                     let mut ledger = self.ledger();
                     ledger.turn = ledger.turn.wrapping_add(1);
                     ledger.note_change();
@@ -125,25 +137,21 @@ impl Notifier<'_> {
         let reports = join_all(later.map(ask)).await;
         let (mut problems, mut peers) = (self.collect(report), Vec::new());
         for (id, theirs) in reports.into_iter().flatten() {
-            for (key, text) in theirs.texts {
-                let link = theirs.links.get(&key).cloned();
-                let summary = theirs.summaries.get(&key);
-                problems.add(key, &text, summary, link);
-            }
+            problems.merge(theirs);
             peers.push(id);
         }
         let is_silent = |it: &&MemberView| {
             it.id != overview.id && !peers.contains(&it.id) && it.standing.is_storage_member()
         };
-        let silent = overview.members.iter().filter(is_silent).map(name_of);
+        let silent = overview.members.iter().filter(is_silent).map(Board::of);
         let removed = problems
             .texts
             .keys()
             .filter_map(|it| it.strip_prefix(OUTAGE));
         problems.undecided.extend(
             silent
-                .map(|it| prefix_of(&it))
-                .chain(removed.map(prefix_of_namesakes)),
+                .map(|it| it.key_prefix())
+                .chain(removed.map(|it| Board::parse(it).key_prefix_of_namesakes())),
         );
         // A board outside its ring knows nothing about the ring's problems.
         problems
@@ -181,11 +189,8 @@ impl Notifier<'_> {
         self.merge(ledger);
         let (mut problems, mut written) = Default::default();
         if wants_problems {
-            problems = self.collect(
-                &Box::pin(self.service.health().report(Caller::Owner))
-                    .await
-                    .ok()?,
-            );
+            let report = Box::pin(self.service.health().report(Caller::Owner)).await;
+            problems = self.collect(&report.ok().filter(|it| !it.status.uplink.is_cut_off)?);
             written = std::mem::take(&mut *lock(&self.state.written));
         }
         let ledger = self.ledger().clone();
@@ -220,9 +225,7 @@ impl Notifier<'_> {
             .retain(|id, _| targets.iter().any(|it| it.id == *id));
         for target in targets {
             let (now_s, mut problems) = (ledger.now_s(), problems.clone());
-            problems
-                .texts
-                .remove(&format!("{UNDELIVERED}{}", target.id));
+            problems.texts.remove(&Access::target_key(&target.id));
             if ledger
                 .outbox(&target.id)
                 .observe(now_s, target.after_s, &problems)
@@ -254,14 +257,19 @@ impl Notifier<'_> {
         }
         let link = message.open_keys().find_map(|key| problems.links.get(key));
         let content = (message.text.as_str(), link.map(String::as_str));
-        let sent = self
-            .send(target, message.event, content, DELIVERY_TIME_MAX)
-            .await;
+        let time_max = match may_be_unplugged(report) {
+            true => ISOLATED_TIME_MAX,
+            false => DELIVERY_TIME_MAX,
+        };
+        let sent = self.send(target, message.event, content, time_max).await;
         let (now, mut ledger) = (self.service.now(), self.ledger());
         let outbox = ledger.outbox(&target.id);
         if let Err(failure) = sent {
             let now_s = now_s.saturating_add(now.time.since(began).as_secs());
-            outbox.note_failed(now_s, period.as_secs(), failure);
+            // The ledger must not hold the other boards back once this one has returned.
+            if !may_be_unplugged(report) {
+                outbox.note_failed(now_s, period.as_secs(), failure);
+            }
             return true;
         }
         outbox.note_delivered(now_s, &message);
@@ -292,6 +300,11 @@ impl Notifier<'_> {
             .service
             .check(&self.service.env().devices.post(post).await?)
     }
+}
+
+/// Returns whether the board reaches no peer, and no longer its router.
+fn may_be_unplugged(report: &Report) -> bool {
+    report.status.uplink.is_isolated && report.status.uplink.has_had_router
 }
 
 /// Remembers the targets while the board has them, and supplies them once its disk has failed.

@@ -51,12 +51,10 @@ impl Notifier<'_> {
                 continue;
             }
             let (all, before) = (self.definitions().expectations, std::mem::take(&mut due));
-            self.ledger()
-                .stale
-                .retain(|bucket, _| all.iter().any(|it| it.bucket == *bucket));
-            self.ledger()
-                .faults
-                .retain(|bucket, _| all.iter().any(|it| it.bucket == *bucket));
+            let is_watched = |bucket: &String| all.iter().any(|it| it.bucket == *bucket);
+            self.ledger().stale.retain(|it, _| is_watched(it));
+            self.ledger().faults.retain(|it, _| is_watched(it));
+            self.ledger().job_faults.retain(|it, _| is_watched(it));
             for expectation in all {
                 let key = (expectation.bucket.clone(), expectation.time_ms);
                 let is_written = lock(&self.state.written).remove(&key.0);
@@ -79,14 +77,19 @@ impl Notifier<'_> {
             Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => None,
             Err(error) => return Err(error),
         };
-        let ((text, good_ms), mut ledger) =
-            (fault.map(|it| (it.text, it.good_ms)).unzip(), self.ledger());
-        if ledger.faults.remove(bucket.as_str()) != text {
+        let (cause, good_ms) = fault.map(|it| (it.cause, it.good_ms)).unzip();
+        let (bucket, mut ledger) = (bucket.to_string(), self.ledger());
+        let had_fault = ledger.faults.remove(&bucket).is_some();
+        if (ledger.job_faults.remove(&bucket), had_fault) != (cause.clone(), cause.is_some()) {
             ledger.note_change();
         }
-        ledger
-            .faults
-            .extend(text.map(|it| (bucket.to_string(), it)));
+        if let Some(cause) = cause {
+            let (state, details) = cause.words();
+            ledger
+                .faults
+                .insert(bucket.clone(), format!("{state}. {details}"));
+            ledger.job_faults.insert(bucket, cause);
+        }
         Ok(good_ms.flatten())
     }
 

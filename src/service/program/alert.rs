@@ -12,7 +12,8 @@ use roundel_security::key::Kid;
 use super::bucket::KEYS_MAX;
 use super::catalog::{LIMITED, ListedToken};
 use crate::Service;
-use crate::health::{Alert, AlertKind, Report, Subject};
+use crate::health::Report;
+use crate::health::problem::{Access, Table, TokenEnd};
 use crate::setting::Setting;
 
 /// The owner is warned in the last quarter of a token's life, and at most this long before its end.
@@ -25,8 +26,8 @@ pub(crate) struct ProgramAlerts<'a>(pub(super) &'a Service);
 struct Named {
     name: String,
     id: String,
-    /// Describes its end, if that is near or past.
-    end: Option<String>,
+    /// Its end, if that is near or past.
+    end: Option<TokenEnd>,
 }
 
 impl ProgramAlerts<'_> {
@@ -41,33 +42,18 @@ impl ProgramAlerts<'_> {
         uses.retain(|id, _| tokens.iter().any(|token| token.id == *id));
         for Named { name, id, end } in tokens {
             report.undecided.push(format!("token {id}"));
-            let (kind, state, fact) = match (uses.get(&id), end) {
-                (Some(true), Some(end)) => (
-                    AlertKind::TokenRefused,
-                    "refused",
-                    format!("is refused, because {end}"),
-                ),
-                (Some(false), Some(end)) => (
-                    AlertKind::TokenExpires,
-                    "expires",
-                    format!("is in use, but {end}"),
-                ),
-                _ => continue,
-            };
-            let remedy = match name.starts_with("login-") {
-                true => "Run `roundel login` again on its computer",
-                false => "Give its program one with a new name",
-            };
-            let text = format!(
-                "The token {name} {fact}. {remedy}. Then revoke this one under Access, or with \
-                 `roundel key token --remove {name}`."
-            );
-            let key = format!("token {id} {state}");
-            report
-                .alerts
-                .push(Alert::new(kind, Subject::Setting(name), key, text));
+            if let Some((&is_refused, end)) = uses.get(&id).zip(end) {
+                let is_login = name.starts_with("login-");
+                report.add(Access::Token {
+                    name,
+                    id,
+                    end,
+                    is_refused,
+                    is_login,
+                });
+            }
         }
-        report.alerts.extend(self.limits().into_iter().flatten());
+        report.add_all(self.limits().into_iter().flatten());
     }
 
     fn tokens(&self) -> Vec<Named> {
@@ -78,10 +64,8 @@ impl ProgramAlerts<'_> {
                 let token = ListedToken::read(slot, definition)?;
                 let (keyring, kid) = (keys.keyring.as_ref()?, Kid(definition.author.key));
                 let end = match keyring.find(&kid) {
-                    None => Some("its cluster key was replaced".into()),
-                    Some(key) if key.epoch() < keyring.current.epoch() => {
-                        Some("it ends within a day, with the old cluster key".into())
-                    }
+                    None => Some(TokenEnd::KeyReplaced),
+                    Some(key) if key.epoch() < keyring.current.epoch() => Some(TokenEnd::KeyEnding),
                     Some(_) => self.near_expiry(&token, version.stamp.wall_ms()),
                 };
                 let id = token.id.trim_start_matches(LIMITED).to_owned();
@@ -94,47 +78,29 @@ impl ProgramAlerts<'_> {
         named.collect()
     }
 
-    fn near_expiry(&self, token: &ListedToken, created_ms: u64) -> Option<String> {
+    fn near_expiry(&self, token: &ListedToken, created_ms: u64) -> Option<TokenEnd> {
         let (end_ms, now_ms) = (token.expires?.saturating_mul(1_000), self.0.now().wall.0);
         let warning_ms = WARNING_MS_MAX.min(end_ms.saturating_sub(created_ms) / 4);
-        let verb = if end_ms <= now_ms {
-            "expired"
-        } else {
-            "expires"
-        };
-        (end_ms <= now_ms + warning_ms)
-            .then(|| format!("it {verb} at {:.16} UTC", WallTime(end_ms).to_string()))
+        (end_ms <= now_ms + warning_ms).then(|| TokenEnd::Expiry {
+            time: format!("{:.16}", WallTime(end_ms).to_string()),
+            is_past: end_ms <= now_ms,
+        })
     }
 
-    fn limits(&self) -> [Option<Alert>; 4] {
+    fn limits(&self) -> [Option<Access>; 4] {
         let program = self.0.env().program.borrow().clone();
         let all = || program.definitions().map(|it| it.1);
         let bytes = all().map(|it| it.text.len()).sum();
         let keys = all().filter(|it| it.kind == Kind::S3Key).count();
-        let unused = "Remove unused scripts, tokens and keys under Automations and Access.";
-        let collect = "Removed ones are freed once every board is online and updated.";
         [
-            (
-                "definitions",
-                (all().count(), limit::DEFINITIONS_MAX),
-                unused,
-            ),
-            (
-                "bytes of definitions",
-                (bytes, limit::PROGRAM_BYTES_MAX),
-                unused,
-            ),
-            (
-                "S3 keys",
-                (keys, KEYS_MAX),
-                "See `roundel key s3 --list`, and remove unused ones.",
-            ),
-            (
-                "names",
-                (program.entries.len(), limit::DEFINED_NAMES_MAX),
-                collect,
+            Access::near_limit(Table::Definitions, all().count(), limit::DEFINITIONS_MAX),
+            Access::near_limit(Table::DefinitionBytes, bytes, limit::PROGRAM_BYTES_MAX),
+            Access::near_limit(Table::S3Keys, keys, KEYS_MAX),
+            Access::near_limit(
+                Table::Names,
+                program.entries.len(),
+                limit::DEFINED_NAMES_MAX,
             ),
         ]
-        .map(|(table, usage, remedy)| Alert::near_limit(table, usage, remedy))
     }
 }

@@ -142,6 +142,7 @@ impl Service {
         let mut waiting = running.context.waiting.clone();
         waiting.push(running.name.clone());
         let context = CallContext {
+            key_changes: Default::default(),
             caller: Caller::Script(running.rights),
             from: running.context.from,
             token: running.context.token,

@@ -106,3 +106,49 @@ fn keepalived_moves_the_address_as_the_manual_says() {
         assert_eq!(holder(&house), 1 - at);
     });
 }
+
+#[test]
+#[ignore = "takes a minute: ./tests/run --long"]
+fn single_board_moves_the_address_from_a_pulled_cable_to_its_other_network() {
+    behind_router(|lab| {
+        let house = House::of_cards(lab, 1, node::binary(ROUNDEL).as_ref());
+        holder(&house);
+        lab.plug_second(0, "wlan0", "172.20.9.20");
+        lab.set_cable(0, false);
+        eventually(|| {
+            let addresses = lab.board(0).output("ip", &["-4", "addr"]);
+            addresses
+                .contains("wlan0:ring")
+                .then_some(())
+                .ok_or(addresses)
+        });
+        let url = "http://127.0.0.1:38400/rpc?jsonrpc&method=get_health";
+        let health = lab.board(0).output("curl", &["-s", url]);
+        assert!(health.contains("address_changed"), "{health}");
+    });
+}
+
+#[test]
+#[ignore = "takes a minute: ./tests/run --long"]
+fn holder_that_keeps_only_its_other_network_hands_the_address_over() {
+    behind_router(|lab| {
+        let house = House::of_cards(lab, 2, node::binary(ROUNDEL).as_ref());
+        let at = holder(&house);
+        let ring = |at| {
+            lab.board(at)
+                .output("ip", &["-4", "-o", "addr", "show", "label", "*:ring"])
+        };
+        let address = |at| ring(at).split_whitespace().nth(3).map(str::to_owned);
+        let before = address(at).unwrap();
+        for board in [0, 1] {
+            lab.plug_second(board, "wlan0", &format!("172.20.9.2{board}"));
+        }
+        wait_until_safe(&house);
+        lab.set_cable(at, false);
+        eventually(|| {
+            (address(1 - at).as_ref() == Some(&before))
+                .then_some(())
+                .ok_or(ring(at))
+        });
+    });
+}

@@ -15,11 +15,11 @@ const INFORMATION: [&str; 13] = [
     "Backups of restic are refused",
     "Edits and removals wait until",
     "is being filled in its place",
-    "Do not erase that board",
+    "do not erase that one",
     "Do not erase its disk",
     "are comparing them",
     // Each of those boards has a message of its own.
-    "Switch the offline ones on",
+    "Switch the offline boards on",
     // The relative's board is on, and another board takes the link over.
     "has no link",
     // A hold has to wait for the owner's `undo`: see `release_photos`.

@@ -1,5 +1,9 @@
 //! Every kind of problem reaches every reader alike, with one alarm and one all-clear.
 
+mod address;
+mod cable;
+mod catalogue;
+mod example;
 mod outsider;
 mod table;
 
@@ -11,8 +15,8 @@ use std::sync::Arc;
 
 use roundel_base::call::{HealthProblem, Reply};
 use roundel_base::internal::InternalReply;
-use roundel_base::keys::{COUNTER_BOARDS_WAITING, JoinRequestView};
-use roundel_base::outsider::{COUNTER_OTHER_RINGS, MergeStep, OtherRing};
+use roundel_base::keys::JoinRequestView;
+use roundel_base::outsider::{MergeStep, OtherRing};
 use roundel_base::owner::Credential;
 use roundel_base::problem::Problem;
 use roundel_proto::ssdp::link::Prefix;
@@ -60,16 +64,13 @@ struct Faults {
 impl Faults {
     fn apply(&self, reply: &mut Reply) {
         match reply {
-            Reply::Overview(it) => {
-                it.health.troubles.extend(self.injected.clone());
-                let waiting = self.is_board_waiting.then_some((COUNTER_BOARDS_WAITING, 1));
-                it.counters.extend(waiting);
-                (it.counters).extend(self.other_ring.map(|_| (COUNTER_OTHER_RINGS, 1)));
-                it.counters.extend(
-                    roundel_base::activity::Activity::Out
-                        .counter()
-                        .filter(|_| self.is_out),
-                );
+            Reply::Overview(it) => it.health.troubles.extend(self.injected.clone()),
+            Reply::Check(InternalReply::Status(it)) => {
+                it.admission.waiting_count += usize::from(self.is_board_waiting);
+                it.admission.other_ring_count += usize::from(self.other_ring.is_some());
+                if self.is_out {
+                    it.activity = roundel_base::activity::Activity::Out;
+                }
             }
             Reply::Keys(it) if self.is_board_waiting => it.asking.push(JoinRequestView {
                 id: roundel_base::id::Id::of(b"attic"),
@@ -351,6 +352,27 @@ fn every_kind_has_a_row() {
         BTreeSet::from_iter(variants.map(str::to_lowercase)),
         BTreeSet::from_iter(table::ROWS.iter().map(|it| it.kind.replace('_', "")))
     );
+}
+
+#[test]
+fn problem_that_an_earlier_release_has_announced_is_not_sent_again() {
+    in_ring(1, async || {
+        FAULTS.with_borrow_mut(|it| it.disks = vec!["[disk_worn] the disk is wearing out: 9"]);
+        assert_eq!(settle().await.len(), 1);
+        FIRST.kill();
+        crate::notify::edit_ledger(FIRST, |text| {
+            assert!(text.contains("/disk_worn\""), "{text}");
+            let text = text.replace("/disk_worn\"", "/thediskiswearingout\"");
+            text.replace("\"wording\"", "\"unknown\"")
+        });
+        FIRST.start();
+        assert_eq!(settle().await, [""; 0]);
+        FAULTS.with_borrow_mut(|it| it.disks.clear());
+        assert_eq!(
+            settle().await,
+            ["Resolved: board0: The disk is wearing out."]
+        );
+    });
 }
 
 #[test]

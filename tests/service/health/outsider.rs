@@ -17,7 +17,7 @@ fn only_the_board_that_should_join_is_offered_that_step() {
         for (step, advice, may_join) in [
             (MergeStep::JoinHere, "on the page of board0", true),
             (MergeStep::JoinThere, "on the page of attic", false),
-            (MergeStep::JoinEither, "the newer one only", true),
+            (MergeStep::JoinEither, "without your backups", true),
             (MergeStep::ImportEverywhere, "every board of", false),
             (MergeStep::Import, "the board that you are adding", false),
         ] {

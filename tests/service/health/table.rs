@@ -61,8 +61,9 @@ macro_rules! injected {
 pub(super) const ROWS: &[Row] = &[
     row!(board_offline, degraded, ["offline since", "back online. The ring keeps"],
         SECOND_BOARD.kill(), SECOND_BOARD.start()),
-    row!(backups_stopped, needs_you, ["Backups have stopped", "Resolved: Backups"],
-        { set_router(false); SECOND_BOARD.kill() }, { set_router(true); SECOND_BOARD.start() }),
+    row!(backups_stopped, needs_you, ["Backups have stopped", "Resolved: The router"],
+        { silence_router().await; SECOND_BOARD.kill() },
+            restore_router().await),
     row!(network, degraded, ["The router does not answer", "Resolved"],
         { set_router(false); sleep(SECOND * 60).await }, set_router(true)),
     own(row!(ring_address, needs_you, ["another device has it", "Resolved"],
@@ -108,11 +109,12 @@ pub(super) const ROWS: &[Row] = &[
     row!(site, needs_you, ["site1", "Resolved"],
         { add_ring(1).await; line::pair(0, 1).await; SITE.kill(); sleep(SECOND * 90).await },
         call("remove_site", json!(["site1"])).await),
-    own(row!(update_failed, needs_you, ["rolled back: a panic", "Resolved"],
+    own(row!(update_failed, needs_you, ["rolled back. Update the board", "Resolved"],
         FAULTS.with_borrow_mut(|it| it.update = "back 0.2.0 a panic"),
         call_first("check_data", json!({"action": "dismiss", "report": "update"}), None).await)),
-    row!(system, needs_you, ["sda1 is odd.\n\nboard0: sda2 is odd", "Resolved: board0: sda2"],
-        FAULTS.with_borrow_mut(|it| it.disks = vec!["sda1 is odd", "sda2 is odd"]),
+    row!(system, needs_you, ["sda2 is odd", "Resolved: board0: A disk holds an old store"],
+        FAULTS.with_borrow_mut(|it| it.disks = vec!["sda1 is odd",
+            "[store_unused sda2] sda2 is odd"]),
         repair_disks().await),
     own(row!(board_waiting, needs_you, ["A board is waiting to join this ring: attic", "Resolved"],
         FAULTS.with_borrow_mut(|it| it.is_board_waiting = true),
@@ -135,6 +137,23 @@ pub(super) const ROWS: &[Row] = &[
     injected!(records_lost, needs_you, "--dismiss records", data(Finding::RecordsLost)),
     injected!(unverified, needs_you, "45 days", data(Finding::Unverified)),
 ];
+
+/// A router that has been silent for a while is no sign that a board's own cable is out.
+async fn silence_router() {
+    set_router(false);
+    sleep(SECOND * 120).await;
+    settle().await;
+}
+
+async fn restore_router() {
+    SECOND_BOARD.start();
+    let sent = settle().await;
+    assert!(
+        matches!(&sent[..], [it] if it.contains("Resolved: Backups")),
+        "{sent:?}"
+    );
+    set_router(true);
+}
 
 async fn rename_bucket() {
     let (from, to) = ("photos".to_owned(), PRIVATE.to_owned());
@@ -360,7 +379,13 @@ async fn break_target() {
 
 async fn repair_disks() {
     FAULTS.with_borrow_mut(|it| it.disks.remove(0));
-    assert_eq!(settle().await, ["Resolved: board0: sda1 is odd"]);
-    assert_eq!(read(FIRST).await["problems"], json!(["sda2 is odd"]));
+    assert_eq!(settle().await, ["Resolved: board0: sda1 is odd."]);
+    for board in [FIRST, SECOND_BOARD] {
+        let alerts = &read(board).await["alerts"];
+        assert_eq!(
+            (&alerts[0]["code"], &alerts[1]),
+            (&json!("store_unused"), &Value::Null)
+        );
+    }
     FAULTS.with_borrow_mut(|it| it.disks.clear());
 }

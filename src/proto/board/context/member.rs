@@ -404,6 +404,22 @@ impl Context {
         }
     }
 
+    /// Returns the offline boards and the removed one, if some records of a ring with files have
+    /// replicas only on them.
+    pub(in crate::board) fn only_holders(&self, removed: Id) -> Option<BTreeSet<Id>> {
+        let roster = self.roster.as_ref()?;
+        let copies = usize::from(roster.cluster().copies);
+        let placed = roster
+            .holders()
+            .filter(|it| it.standing != Standing::Joining);
+        let boards: BTreeSet<Id> = placed.map(|it| it.id).chain([removed]).collect();
+        let offline = BTreeSet::from_iter(boards.iter().copied().filter(|id| !self.is_online(id)));
+        let is_possible = self.files.is_raised && boards.len() > copies && offline.len() >= copies;
+        let circle =
+            is_possible.then(|| crate::placement::Circle::new(boards, roster.cluster().points))?;
+        circle.has_range_within(&offline, copies).then_some(offline)
+    }
+
     /// Returns whether the board's ring runs in mode `partial`.
     pub(in crate::board) fn is_partial(&self) -> bool {
         let mode = self.roster.as_ref().map(|roster| roster.cluster().mode);

@@ -155,6 +155,7 @@ pub(in crate::board) enum Timer {
     Files,
     Integrity,
     Pair,
+    Uplink,
     Program,
     Schedule,
     Sweep,

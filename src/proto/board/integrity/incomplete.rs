@@ -17,7 +17,7 @@ use crate::board::context::Context;
 use crate::object::detector::name::Restic;
 use crate::object::incomplete::{MARKERS, outdated_marker, repaired_marker};
 use roundel_base::id::Id;
-use roundel_base::integrity::{COUNTER_BROKEN_REPOSITORIES, IncompleteFiles};
+use roundel_base::integrity::IncompleteFiles;
 use roundel_base::object::Extent;
 use roundel_base::pair::{MandateCause, PairState};
 
@@ -130,12 +130,9 @@ impl Integrity {
         Some(files)
     }
 
-    /// Returns the counter that reports a repository whose snapshots are refused.
-    pub(in crate::board) fn repository_counter(&self) -> Option<(&'static str, u64)> {
-        self.audit
-            .gaps
-            .has_broken_repository()
-            .then_some((COUNTER_BROKEN_REPOSITORIES, 1))
+    /// Returns whether the snapshots of some repository are refused.
+    pub(in crate::board) fn has_broken_repository(&self) -> bool {
+        self.audit.gaps.has_broken_repository()
     }
 
     /// Records the owner's choice to go on without some files, and forgets it once none is missing.

@@ -10,7 +10,7 @@
 use super::aside::{compare_again, is_member};
 use super::{Backoff, Integrity};
 use crate::board::context::{Context, DataLoad, LoadPurpose, Notice, Rule};
-use roundel_base::integrity::{COUNTER_KEPT_BYTES, Finding, ScrubStep};
+use roundel_base::integrity::{Finding, ScrubStep};
 use roundel_base::store::{Load, Loaded, StoreError};
 
 /// The state of the kept blocks.
@@ -97,15 +97,12 @@ impl Integrity {
         (count > 0 && is_decided).then_some(Finding::Kept(count, self.kept.bytes))
     }
 
-    /// Returns the counter of the bytes that the online boards keep, if there are any.
-    pub(in crate::board) fn kept_counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
-        let bytes = self
-            .all_findings(cx)
-            .into_iter()
-            .fold(0, |sum: u64, it| match it.1 {
-                Finding::Kept(_, bytes) => sum.saturating_add(bytes),
-                _ => sum,
-            });
-        (bytes > 0).then_some((COUNTER_KEPT_BYTES, bytes))
+    /// Returns the bytes that the online boards keep.
+    pub(in crate::board) fn kept_bytes(&self, cx: &Context) -> u64 {
+        let findings = self.all_findings(cx).into_iter();
+        findings.fold(0, |sum: u64, it| match it.1 {
+            Finding::Kept(_, bytes) => sum.saturating_add(bytes),
+            _ => sum,
+        })
     }
 }

@@ -39,7 +39,7 @@ mod leave;
 mod ledger;
 mod lookup;
 mod loss;
-pub(super) mod outage;
+mod outage;
 mod report;
 mod room;
 mod scrub;
@@ -65,8 +65,7 @@ use crate::session::VERSION_INTEGRITY;
 use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::{
-    COUNTER_DISK_SLOW, COUNTER_DISK_WORN, META_INTEGRITY, META_LOST_FILES, META_PREVIOUS,
-    META_TWO_REPLICAS, Probe,
+    META_INTEGRITY, META_LOST_FILES, META_PREVIOUS, META_TWO_REPLICAS, Probe,
 };
 use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::member::IncarnationId;
@@ -312,12 +311,13 @@ impl Integrity {
         self.latency.note_commit(cx.now.time, cx.storing_since);
     }
 
-    /// Returns the counters that report a disk which is slow, or is wearing out.
-    pub(super) fn disk_counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let finds = self.ledger.wear.symptom(self.ledger.hours);
-        let slow = self.latency.is_slow().then_some((COUNTER_DISK_SLOW, 1));
-        slow.into_iter()
-            .chain(finds.map(|it| (COUNTER_DISK_WORN, it.into())))
+    pub(super) fn is_disk_slow(&self) -> bool {
+        self.latency.is_slow()
+    }
+
+    /// Returns how often damage was found on the disk, if that shows that it is wearing out.
+    pub(super) fn wear_count(&self) -> Option<u64> {
+        self.ledger.wear.symptom(self.ledger.hours).map(u64::from)
     }
 
     /// Starts whatever is due or has become possible, and arms the timer.

@@ -23,9 +23,7 @@ use crate::board::context::{
 };
 use crate::roster::Roster;
 use roundel_base::id::Id;
-use roundel_base::integrity::{
-    BOARD_FILE, COUNTER_FOREIGN_STORE, META_INTEGRITY, ScrubStep, TakeoverStep,
-};
+use roundel_base::integrity::{BOARD_FILE, META_INTEGRITY, ScrubStep, TakeoverStep};
 use roundel_base::member::{ClusterId, Standing};
 use roundel_base::object::key;
 use roundel_base::store::{Load, Loaded, META_ROSTER, StoreError};
@@ -115,11 +113,10 @@ impl Integrity {
         self.save(cx);
     }
 
-    /// Returns the counter that reports a previous store which this ring cannot take over.
-    pub(in crate::board) fn takeover_counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
-        let (source, _) = self.takeover.as_ref()?.progress.as_ref()?;
-        (cx.phase == Phase::Joined && !cx.is_own_ring(&source.ring))
-            .then_some((COUNTER_FOREIGN_STORE, 1))
+    /// Returns whether there is a previous store which this ring cannot take over.
+    pub(in crate::board) fn has_foreign_store(&self, cx: &Context) -> bool {
+        let progress = self.takeover.as_ref().and_then(|it| it.progress.as_ref());
+        cx.phase == Phase::Joined && progress.is_some_and(|it| !cx.is_own_ring(&it.0.ring))
     }
 
     pub(super) fn is_taking_over(&self) -> bool {

@@ -12,7 +12,6 @@
 
 use super::*;
 use crate::board::context::Rule;
-use crate::board::integrity::outage::only_holders;
 use roundel_base::call::RemovalProgress;
 
 /// Number of boards on each side of an offline board that vote in mode `partial`. Each of them
@@ -24,7 +23,7 @@ const ELECTORS_PER_SIDE: usize = limit::NEIGHBOURS_PER_SIDE / 2;
 fn is_dispensable(cx: &Context, board: &Id) -> bool {
     let has_no_sole_block = (cx.data.dispensable.as_ref()).is_none_or(|it| it.contains(board));
     !cx.is_storage_member(board)
-        || (has_no_sole_block && only_holders(cx, *board).is_none())
+        || (has_no_sole_block && cx.only_holders(*board).is_none())
         || !Rule::SoleHolderStays.is_enforced()
 }
 
@@ -166,7 +165,7 @@ impl Member {
         board: &Id,
     ) -> Option<RemovalProgress> {
         let offline = self.membership.absence.absent_for(cx.now.time, board)?;
-        if only_holders(cx, *board).is_some() {
+        if cx.only_holders(*board).is_some() {
             return None;
         }
         let (votes, needed) = self.removal_votes(cx, board);

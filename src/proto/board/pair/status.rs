@@ -13,7 +13,7 @@ use super::{Pair, has_statuses, is_intact};
 use crate::board::context::{ALONE_TIME, Context, DataEvent, Lone, Notice, Phase};
 use roundel_base::id::Id;
 use roundel_base::member::{IncarnationId, Standing};
-use roundel_base::pair::{self, Front, PairState, PairStatus};
+use roundel_base::pair::{Front, PairState, PairStatus};
 use roundel_wire::peer::Message;
 use roundel_wire::peer::integrity::IntegrityMessage;
 
@@ -218,18 +218,10 @@ impl Pair {
         }
     }
 
-    /// Returns the counter by which an overview reports the state.
-    pub(in crate::board) fn counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
-        Some(match cx.pair.state {
-            PairState::Ordinary if self.is_paired && !self.watch.can_judge() => {
-                (pair::COUNTER_ROUTER_MISSES, self.watch.misses)
-            }
-            PairState::Ordinary => return None,
-            PairState::Deciding => (pair::COUNTER_DECIDING, 1),
-            PairState::Comparing => (pair::COUNTER_COMPARING, 1),
-            PairState::Mandated(_) => (pair::COUNTER_MANDATED, 1),
-            PairState::Waiting { synced_ms } => (pair::COUNTER_WAITING, synced_ms.unwrap_or(0)),
-        })
+    /// Returns the router's missed probes, if it would not show that a silent peer is dead.
+    pub(in crate::board) fn router_misses(&self, cx: &Context) -> Option<u64> {
+        let is_watching = self.is_paired && cx.pair.state == PairState::Ordinary;
+        (is_watching && !self.watch.can_judge()).then_some(self.watch.misses)
     }
 
     /// Elects the board for the ring's name and address: the survivor of two, or else the best kind

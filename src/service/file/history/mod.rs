@@ -87,7 +87,7 @@ impl<'a> Histories<'a> {
 
     /// Raises the event for a warning that a pass has found.
     pub fn note_warning(&self, bucket: &BucketName, warning: &Warning) {
-        lock(&self.state.events).push(self.describe_warning(bucket, warning, &[]));
+        lock(&self.state.events).push(self.change_of(bucket, warning).wording().text());
         self.state.wake.notify_one();
     }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use roundel_base::object::BucketName;
 use roundel_base::object::history::Warning;
 use roundel_base::sync::lock;
-use roundel_base::text::counted;
 use roundel_base::time::WallTime;
 use roundel_proto::object::ObjectError;
 use roundel_proto::schedule::zone;
 
 use super::Histories;
-use crate::health::{Alert, AlertKind, Report, Subject};
+use crate::health::Report;
+use crate::health::problem::{Backup, Change, Trash};
 use crate::program::ring_zone;
 use crate::race;
 
@@ -36,7 +36,7 @@ impl Histories<'_> {
         Ok(())
     }
 
-    /// Brings [`Histories::add_alerts`] up to date, unless that takes long.
+    /// Brings [`Histories::add_problems`] up to date, unless that takes long.
     pub(crate) async fn refresh(&self) {
         if !self.state.is_active.load(Ordering::Relaxed) {
             return;
@@ -51,22 +51,14 @@ impl Histories<'_> {
         }
     }
 
-    /// Says how to free the room that history takes, if any bucket has one. The text names no
-    /// bucket, since anybody may read it.
-    pub(crate) fn room_advice(&self) -> Option<&'static str> {
+    /// Returns the kind of old versions that take room, if any bucket has a history.
+    pub(crate) fn trash(&self) -> Option<Trash> {
         let histories = &lock(&self.state.known).histories;
-        let text = match histories.values().any(|it| it.warning().is_some()) {
-            true => {
-                "Much of a bucket was replaced or removed, so its trash may hold the only good \
-                     files; `roundel history` shows how to undo that first, or to accept it if \
-                     it was meant, and then how to free room"
-            }
-            false => {
-                "Removed and replaced files take room until you empty the trash; see \
-                      `roundel history`"
-            }
+        let trash = match histories.values().any(|it| it.warning().is_some()) {
+            true => Trash::Precious,
+            false => Trash::Ordinary,
         };
-        (!histories.is_empty()).then_some(text)
+        (!histories.is_empty()).then_some(trash)
     }
 
     /// Returns the bytes of all old versions, as the last passes counted them.
@@ -76,11 +68,11 @@ impl Histories<'_> {
         totals.fold(0, |sum, it| sum.saturating_add(it.bytes))
     }
 
-    /// Returns [`Histories::room_advice`], and has the changed buckets counted again.
+    /// Says how to free the room that history takes, and has the changed buckets counted again.
     pub(crate) fn describe_room(&self) -> Option<String> {
         let written = lock(&self.state.written).clone();
         written.iter().for_each(|bucket| self.request_pass(bucket));
-        self.room_advice().map(str::to_owned)
+        self.trash().map(|it| it.advice().to_owned())
     }
 
     /// Returns the earliest warning of a bucket. A later one may report the undo of that change.
@@ -90,7 +82,7 @@ impl Histories<'_> {
     }
 
     /// Adds the warnings of all buckets.
-    pub(crate) fn add_alerts(&self, report: &mut Report) {
+    pub(crate) fn add_problems(&self, report: &mut Report) {
         let known = lock(&self.state.known);
         report
             .undecided
@@ -104,48 +96,27 @@ impl Histories<'_> {
                 let authors =
                     Vec::from_iter(tags.iter().map(|it| history.authors()[it].to_string()));
                 // The warning of an older release keeps its key, so that it is not sent again.
-                let time = burst.main_ms.map(|_| format!(" {}", burst.time_ms));
-                let key = format!("history {bucket}{}", time.unwrap_or_default());
-                let (subject, text) = (
-                    Subject::Bucket(bucket.to_string()),
-                    self.describe_warning(&bucket, &burst.into(), &authors),
-                );
-                report
-                    .alerts
-                    .push(Alert::new(AlertKind::BucketChanged, subject, key, text));
+                let id = burst.main_ms.map(|_| burst.time_ms);
+                let change = self.change_of(&bucket, &burst.into());
+                report.add(Backup::BucketChanged(Change {
+                    id,
+                    authors,
+                    ..change
+                }));
             }
         }
     }
 
-    pub(super) fn describe_warning(
-        &self,
-        bucket: &BucketName,
-        warning: &Warning,
-        authors: &[String],
-    ) -> String {
-        let by = if authors.is_empty() {
-            String::new()
-        } else {
-            format!(", by {}", authors.join(" and "))
-        };
-        let (files, time) = (counted(warning.files, "file"), exact_time(warning.time_ms));
-        let remedy = match self.service.copied_site(bucket) {
-            Some(site) => format!(
-                "Ask the owner of site {site} whether that was meant, or was the undo of an \
-                 earlier change. If neither, `roundel site restore` with `--as-of {time}` brings \
-                 them back there."
-            ),
-            None => format!(
-                "If you did not mean that, stop the program that writes there, and run `roundel \
-                 undo ring:{bucket} --as-of {time}`, after an attack with --remove-new."
-            ),
-        };
-        format!(
-            "{files} in the bucket {bucket} were replaced or removed after {}{by}. {remedy} To \
-             accept the change, run `roundel history ring:{bucket} --dismiss --as-of {time}`, or \
-             with --normal if it happens regularly.",
-            self.local_time(warning.time_ms)
-        )
+    pub(super) fn change_of(&self, bucket: &BucketName, warning: &Warning) -> Change {
+        Change {
+            bucket: bucket.to_string(),
+            id: None,
+            file_count: warning.files,
+            local_time: self.local_time(warning.time_ms),
+            exact_time: exact_time(warning.time_ms),
+            authors: Vec::new(),
+            site: self.service.copied_site(bucket).map(|it| it.to_string()),
+        }
     }
 
     /// Returns the ring's time zone.

@@ -73,33 +73,33 @@ export function findings(node, alerts) {
   isAsked = asking.length > 0;
   waiting = node.waiting_to_join === true && !isAsked;
   if (session.access === 'open') {
-    rows.push(['bad', 'This ring is open: anyone who can reach it can change everything in it. To '
-      + 'close it, remove open = true from the configuration of its boards and restart them.']);
+    rows.push(['bad', 'This ring is open: anyone who can reach it can change everything in it',
+      'To close it, remove open = true from the configuration of its boards and restart them.']);
   }
   if (waiting) {
-    rows.push(['warn', 'Waiting for approval. This board has found a ring on this network: accept it on the '
+    rows.push(['warn', 'Waiting for approval', 'This board has found a ring on this network: accept it on the '
       + `page of that ring. Its id starts with ${grouped(node.hash.slice(0, 8))}.`,
     ...near.slice(0, 1).map(({ addr, port }) => ['Open that ring', () => location.assign(
       `http://${addr.includes(':') ? `[${addr}]` : addr}:${port}/presentation`)])]);
   } else if (session.access === 'provisional') {
     // A process on the board needs no password. Everyone else is guided by the set-up.
-    rows.push(['warn', 'This ring trusts everyone on this network until you confirm it.',
+    rows.push(['warn', 'This ring trusts everyone on this network until you confirm it', '',
       ...(owner.rules() && !session.claimed && state ? [['Confirm this ring', confirm]] : [])]);
   }
   for (const board of asking) {
     const who = { name: board.name, hash: board.id };
-    rows.push(['warn', `${called(who)} asks to join. Its id starts with ${grouped(board.id.slice(0, 8))}, and its address is ${board.addr}.`,
+    rows.push(['warn', `${called(who)} asks to join`, `Its id starts with ${grouped(board.id.slice(0, 8))}, and its address is ${board.addr}.`,
       ['Accept', () => accept(board)], ['Refuse', () => refuse(board)]]);
   }
   if (asking.length > 1) {
-    rows.push(['warn', `${many(asking.length, 'board')} are waiting.`, ['Accept all', () => acceptAll(asking)]]);
+    rows.push(['warn', `${many(asking.length, 'board')} are waiting`, '', ['Accept all', () => acceptAll(asking)]]);
   }
   if (!state?.code?.attempts) code = null;
   if (session.private && asking.length && code) {
-    rows.push(['warn', `Join code ${code}: on the new board, run \`roundel key enter ${code}\`. It is valid `
+    rows.push(['warn', `Join code ${code}: on the new board, run \`roundel key enter ${code}\``, 'It is valid '
       + 'for ten minutes, five attempts and one board.']);
   }
-  return rows.map(([tone, text, ...actions]) => ({ tone, text, actions }));
+  return rows.map(([tone, title, rest, ...actions]) => ({ tone, title, text: `${title}. ${rest}`.trim(), actions }));
 }
 
 /** Asks before a change of the ring's keys, and shows its effect at once. */

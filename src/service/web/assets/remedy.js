@@ -1,4 +1,4 @@
-// The buttons with which the owner ends each kind of alert.
+// The buttons for each action that a problem may ask of the owner.
 
 import { Failure, call } from './wire.js';
 import { bytes, named } from './word.js';
@@ -17,15 +17,18 @@ import * as space from './space.js';
 /**
  * @typedef {import('./dom.js').Action} Action
  * @typedef {object} Alert A row of `get_health`.
+ * @property {string} code
  * @property {string} kind
+ * @property {?string} action Chooses the buttons.
  * @property {string} subject
  * @property {string} severity
  * @property {string} text
  * @property {string} [headline]
  * @property {string} [advice] One sentence.
+ * @property {string} [explanation] The rest of the text.
  * @property {?string} [node] The id of the subject, if it is a member or is awaited.
  * @property {number} [cause] The index of the alert whose remedy comes first.
- * @property {{address?: string, join?: ?string, older?: string[], warning?: string, purchase?: string}} [details] What the buttons of its kind need.
+ * @property {{address?: string, join?: ?string, older?: string[], warning?: string, purchase?: string}} [details] What the buttons need.
  * @property {boolean} [hidden] The reader may not know the subject.
  */
 
@@ -93,42 +96,39 @@ const meetRing = ({ subject, details: { address, join } = {} }) => [
 /** @type {(alert: Alert) => Action[]} */
 const makeRoom = (alert) => [largerDisk(alert), show('files'), ['Empty a history…', chooseTrash], ...space.remedies()];
 
+/** @type {(label: string, work: (board: {hash: string, name: string, alive: boolean}) => unknown) => (alert: Alert) => Action[]} */
+const onBoard = (label, work) => ({ node, subject }) => [
+  ...node ? [/** @type {Action} */ ([label, () => work({ hash: node, name: named(subject), alive: true })])] : [], show('boards')];
+
 /** @type {Record<string, (alert: Alert) => Action[]>} */
 const REMEDIES = {
-  board_offline: (it) => [bringBack(it), ...remove(it)],
-  board_removed: (it) => [addBoard(it), ...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
-  backups_stopped: () => [['Continue with this board…', failover.carryOn]],
-  ring_address: () => [['Confirm or change the address…', failover.change]],
-  network: () => [],
-  board_replaced: remove,
-  board_revoked: () => revocation.RESETS,
-  board_waiting: () => [],
-  other_ring: meetRing,
-  board_awaited: remove,
-  ring_awaited: () => [confirmed('Continue without the ring', 'This board serves only its own data, which may be out of date. With a new disk, it starts empty.', () => call('_check_data', { action: 'resume' }))],
-  update_failed: () => [show('boards'), dismiss('update')],
-  disk_failed: ({ node, subject }) => [...node ? [/** @type {Action} */ (['Fix the disk…', () => machine.replaceDisk({ hash: node, name: named(subject), alive: true })])] : [], show('boards')],
-  system: ({ node, subject, text }) => [node && text.includes('the disk is wearing out')
-    ? ['Move to a new disk…', () => machine.replaceDisk({ hash: node, name: named(subject), alive: true }, true)] : show('boards')],
-  disk_full: makeRoom,
-  disk_small: (it) => [giveDisk(it), show('files'), ...space.remedies()],
-  room_low: makeRoom,
-  ring_full: makeRoom,
-  records_lost: () => [show('files'), dismiss('records')],
-  files_damaged: () => [['Show them', () => router.go('boards')], dismiss('files')],
-  files_renamed: ({ subject }) => [['Show the files', () => router.go(`files/${subject}/`)], dismiss('renamed', 'Dismiss', 'All reports of renamed buckets and files end.')],
-  unverified: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('_check_data', { action: 'scrub' }))],
-  bucket_changed: ({ subject }) => [['Review and undo', () => router.go(`files/${subject}/`)]],
-  backup_overdue: repairBackup,
-  backup_failed: repairBackup,
-  disk_unused: ({ node, subject }) => [node ? ['Erase and use…', () => machine.useSpareDisk({ hash: node, name: named(subject), alive: true })] : show('boards')],
-  near_limit: () => ['access', 'automations'].map(show),
-  script: () => [show('automations')],
-  site: () => [show('sites')],
-  target_fails: () => [show('settings')],
-  certificate_expires: () => [],
-  token_expires: revoke,
-  token_refused: revoke,
+  get_running: (it) => [bringBack(it), ...remove(it)],
+  switch_on: (it) => [bringBack(it)],
+  add_board: (it) => [addBoard(it), ...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
+  remove_board: remove,
+  accept_board: () => [],
+  reset_board: () => revocation.RESETS,
+  join_rings: meetRing,
+  continue_alone: () => [['Continue with this board…', failover.carryOn]],
+  continue_without_ring: () => [confirmed('Continue without the ring', 'This board serves only its own data, which may be out of date. With a new disk, it starts empty.', () => call('_check_data', { action: 'resume' }))],
+  change_address: () => [['Confirm or change the address…', failover.change]],
+  repeat_update: () => [show('boards'), dismiss('update')],
+  fix_disk: onBoard('Fix the disk…', (it) => machine.replaceDisk(it)),
+  move_disk: onBoard('Move to a new disk…', (it) => machine.replaceDisk(it, true)),
+  use_disk: onBoard('Erase and use…', (it) => machine.useSpareDisk(it)),
+  give_disk: (it) => [giveDisk(it), show('files'), ...space.remedies()],
+  make_room: makeRoom,
+  check_files: () => [show('files'), dismiss('records')],
+  check_now: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('_check_data', { action: 'scrub' }))],
+  show_damaged: () => [['Show them', () => router.go('boards')], dismiss('files')],
+  show_renamed: ({ subject }) => [['Show the files', () => router.go(`files/${subject}/`)], dismiss('renamed', 'Dismiss', 'All reports of renamed buckets and files end.')],
+  undo_changes: ({ subject }) => [['Review and undo', () => router.go(`files/${subject}/`)]],
+  repair_backup: repairBackup,
+  replace_token: revoke,
+  show_access: () => [show('access')],
+  show_automations: () => [show('automations')],
+  show_settings: () => [show('settings')],
+  show_sites: () => [show('sites')],
 };
 
 /**
@@ -137,6 +137,6 @@ const REMEDIES = {
  * @returns {Action[]}
  */
 export function actionsOf(alert) {
-  const all = alert.hidden ? [] : REMEDIES[alert.kind]?.(alert) ?? [show('boards')];
+  const all = alert.action ? REMEDIES[alert.action]?.(alert) ?? [show('boards')] : [];
   return owner.rules() ? all : [['Log in', owner.enter], ...all.filter(([label]) => !label.endsWith('…'))];
 }

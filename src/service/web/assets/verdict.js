@@ -16,6 +16,7 @@ import * as space from './space.js';
  * @property {string} tone `warn` or `bad`.
  * @property {string} text With a headline, these are the details.
  * @property {string} [headline]
+ * @property {string} [title] Without a headline, the start of the text.
  * @property {string} [advice]
  * @property {import('./dom.js').Action[]} [actions]
  */
@@ -41,7 +42,7 @@ function alertsOf({ alerts }) {
   const rank = (/** @type {{kind: string}} */ it) => Number(it.kind !== router.subpath());
   // The page's own rows have the buttons for each waiting board.
   return alerts.filter((it) => it.kind !== 'board_waiting' || !key.showsWaiting()).sort((a, b) => rank(a) - rank(b))
-    .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.text, headline: it.headline, advice: it.advice, actions: actionsOf(alerts[it.cause ?? -1] ?? it) }));
+    .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.explanation ?? it.text, headline: it.headline, advice: it.advice, actions: actionsOf(alerts[it.cause ?? -1] ?? it) }));
 }
 
 /** @type {(copies: number, fewest?: number) => string} */
@@ -54,7 +55,7 @@ const onBoards = (copies, fewest = copies) => (fewest < copies ? `at least ${man
 export function show(state, isConnected) {
   /** @type {Finding[]} What only this page knows: its connection, and the decisions of its reader. */
   const own = isConnected ? /** @type {any} */ (key.findings(state.node, state.health.alerts)).concat(space.hints())
-    : [{ tone: 'bad', text: 'This board does not answer, so what you see may be out of date. The other boards have the same page.',
+    : [{ tone: 'bad', title: 'This board does not answer', text: 'This board does not answer, so what you see may be out of date. The other boards have the same page.',
       actions: [['Reload', () => location.reload()]] }];
   const all = isConnected ? [...own, ...alertsOf(state.health)] : own;
   if (all.length === 0 && state.health.note) all.push({ tone: 'warn', text: state.health.note });
@@ -68,7 +69,7 @@ export function show(state, isConnected) {
   say(byId('verdict-text'), all.length ? ''
     : `All ${boards} boards are online, and every file is on ${onBoards(Math.min(state.cluster.copies, boards), state.health.file_replicas)}.`);
   byId('strip').hidden = all.length === 0;
-  say(byId('strip-text'), all.length ? `${word}: ${named(all[0].headline ?? all[0].text).split('. ')[0].replace(/\.$/, '')}${all.length > 1 ? `, and ${all.length - 1} more` : ''}.` : '');
+  say(byId('strip-text'), all.length ? `${word}: ${named(all[0].headline ?? all[0].title ?? all[0].text.replace(/\.$/, ''))}${all.length > 1 ? `, and ${all.length - 1} more` : ''}.` : '');
   if (tone === 'bad' && byId('setup').hidden) byId('setup-done').hidden = true;
   byId('banner').hidden = all.length === 0;
   render(byId('banner'), all, () => all.map(rowOf));
@@ -87,5 +88,5 @@ function rowOf({ tone, text, headline, advice = '', actions = [] }, row) {
   if (!headline) return make('div', { 'data-tone': tone }, whole, ...buttons);
   const details = make('details', { open: unfolded.has(headline) }, make('summary', {}, 'Details'), whole, make('div', { class: 'pager' }, ...buttons.slice(1)));
   details.ontoggle = () => unfolded[details.open ? 'add' : 'delete'](headline);
-  return make('div', { 'data-tone': tone }, make('p', {}, make('b', {}, named(headline)), ...quoted(named(advice))), buttons[0] ?? null, details);
+  return make('div', { 'data-tone': tone }, make('p', {}, make('b', {}, named(headline)), ...quoted(named(advice))), buttons[0] ?? null, text || buttons[1] ? details : null);
 }

@@ -86,7 +86,7 @@ fn snapshot_of_restic_is_refused_until_its_index_is_rewritten_without_the_pack()
         home.wait(30);
         for at in [1, 2] {
             home.put(at, &restic("snapshots"), 4).unwrap();
-            assert_eq!(home.world.board(at).integrity.repository_counter(), None);
+            assert!(!home.world.board(at).integrity.has_broken_repository());
         }
         assert_eq!(home.list(1).unwrap().contains("photo"), !is_hidden);
     }

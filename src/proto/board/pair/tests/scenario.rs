@@ -44,7 +44,7 @@ fn silent_or_missing_router_is_known_before_a_board_dies() {
         home.world.nodes[0].reaches_router = reaches_router;
         home.wait(90);
         let mut counters = home.world.overview(0).counters.into_iter();
-        let misses = counters.find(|it| it.0 == roundel_base::pair::COUNTER_ROUTER_MISSES);
+        let misses = counters.find(|it| it.0 == roundel_base::status::COUNTER_ROUTER_MISSES);
         assert_eq!(misses.map(|it| it.1.min(3)), expected);
     }
 }

@@ -1,0 +1,119 @@
+//! Finds the boards that wait to be accepted or are excluded, and other rings of this cluster name.
+
+use std::time::Duration;
+
+use roundel_base::activity::{Activity, ExcludedBoard, Exclusion, KeyCall, Wait};
+use roundel_base::call::{Call, HealthProblem, Reply};
+use roundel_base::internal::{InternalCall, InternalReply};
+use roundel_base::keys::JoinRequestView;
+use roundel_base::outsider::Outsiders;
+use roundel_base::status::Admission;
+
+use super::Health;
+use super::board::{Board, OUTAGE};
+use super::problem::{Membership, Waiter};
+use super::report::Report;
+
+/// The boards on the LAN that are outside this ring.
+#[derive(Clone, Default)]
+pub(super) struct Visitors {
+    waiting: Vec<JoinRequestView>,
+    /// The excluded boards that are running.
+    excluded: Vec<ExcludedBoard>,
+    outsiders: Outsiders,
+}
+
+impl Health<'_> {
+    /// Fetches the lists of which the status has counted any members.
+    pub(super) async fn list_visitors(&self, counts: Admission) {
+        let (mut visitors, board) = (Visitors::default(), &self.service.board);
+        let ask = |call| board.call(Call::Check(InternalCall::Key(call)));
+        if counts.waiting_count > 0
+            && let Ok(Reply::Keys(view)) = board.call(Call::KeyState).await
+        {
+            visitors.waiting = view.asking;
+        }
+        if counts.waiting_count + counts.other_ring_count > 0
+            && let Ok(Reply::Check(InternalReply::Outsiders(listed))) =
+                ask(KeyCall::Outsiders).await
+        {
+            visitors.outsiders = listed;
+        }
+        if counts.excluded_count > 0
+            && let Ok(Reply::Check(InternalReply::Excluded(boards))) = ask(KeyCall::Excluded).await
+        {
+            visitors
+                .excluded
+                .extend(boards.into_iter().filter(|it| it.is_running));
+        }
+        self.state().visitors = visitors;
+    }
+}
+
+/// Adds the problem of a board that is outside its ring itself.
+pub(super) fn add_own(report: &mut Report) {
+    let (status, overview) = (&report.status, &report.overview);
+    let problem = match status.activity {
+        Activity::Out => Membership::Revoked,
+        Activity::Waits(Wait::Acceptance) => Membership::LacksKey,
+        _ if status.admission.is_asking => {
+            let others = overview
+                .members
+                .iter()
+                .filter(|it| it.alive && it.id != overview.id);
+            let companions = others.map(Board::of).collect();
+            return report.add(Membership::Asking {
+                companions,
+                is_left_behind: status.admission.is_left_behind,
+            });
+        }
+        _ => return,
+    };
+    report.undecided.push(String::new());
+    report.add(problem);
+}
+
+impl Visitors {
+    /// Adds the problems of the other boards. `separate` has the rings that the owner keeps apart.
+    pub(super) fn add_problems(&self, report: &mut Report, separate: &[String]) {
+        for it in &self.excluded {
+            let board = Board::new(it.id, it.name.as_ref().map(|it| it.as_str()));
+            match it.exclusion {
+                Exclusion::Revoked => report.add(Membership::RevokedBoardRuns(board)),
+                Exclusion::OtherKey => {
+                    report.undecided.push(format!("{OUTAGE}{board}"));
+                    report.add(Membership::OtherKey(board));
+                }
+                Exclusion::Removed => {}
+            }
+        }
+        let waiter = |it: &JoinRequestView| Waiter {
+            id: it.id,
+            board: Board::new(it.id, Some(it.name.as_str())),
+            address: it.endpoint.ip(),
+            is_older: self.outsiders.older.contains(&it.id),
+        };
+        if !self.waiting.is_empty() {
+            let mut troubles = report.overview.health.troubles.iter();
+            let has_empty_disk = troubles.any(|it| {
+                matches!(
+                    it,
+                    HealthProblem::AwaitsRing {
+                        wait: Duration::MAX,
+                        ..
+                    }
+                )
+            });
+            report.add(Membership::Waiting {
+                boards: self.waiting.iter().map(waiter).collect(),
+                has_empty_disk,
+            });
+        }
+        for other in &self.outsiders.rings {
+            match separate.contains(&other.ring.to_string()) {
+                true => report.is_kept_apart = true,
+                false => report.add(Membership::OtherRing(other.clone())),
+            }
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Every problem that a ring can have, with one file for each subject.
+//!
+//! A problem is a value. Its `describe` gives it a code, a key, a severity, an action and a
+//! wording. `tests/service/health/catalogue.txt` shows the result for each.
+
+mod access;
+mod backup;
+mod data;
+mod disk;
+mod membership;
+mod network;
+mod outage;
+mod release;
+mod room;
+mod script;
+mod strong;
+mod system;
+
+pub use access::{Access, Table, TokenEnd};
+pub use backup::{Backup, Change, JobFault};
+pub use data::Data;
+pub use disk::Disk;
+pub use membership::{COST_OF_JOINING, Membership, Waiter};
+pub use network::Network;
+pub use outage::{Impact, Offline, Outage};
+pub use release::Release;
+pub(super) use room::{FULL_KEY, LOW_KEY, SECOND_KEY, THIRD_KEY};
+pub use room::{Fullness, Lack, Room, Shortage, Trash};
+pub(crate) use room::{NOTICE, describe_kept};
+pub use script::Script;
+pub use strong::Strong;
+pub use system::{Relayed, System};
+
+use super::alert::Alert;
+use super::board::Reader;
+
+/// Declares [`Problem`] with a variant for each subject.
+macro_rules! subjects {
+    ($($subject:ident),*) => {
+        /// Something that the owner should know of.
+        #[derive(Clone, Debug)]
+        pub enum Problem {
+            $($subject($subject),)*
+            /// A front end has described it itself.
+            FrontEnd(Box<Alert>),
+        }
+
+        impl Problem {
+            pub fn describe(&self, reader: Reader<'_>) -> Alert {
+                match self {
+                    $(Problem::$subject(it) => it.describe(reader),)*
+                    Problem::FrontEnd(alert) => Alert::clone(alert),
+                }
+            }
+        }
+
+        $(impl From<$subject> for Problem {
+            fn from(it: $subject) -> Self {
+                Problem::$subject(it)
+            }
+        })*
+    };
+}
+
+subjects!(
+    Access, Backup, Data, Disk, Membership, Network, Outage, Release, Room, Script, Strong, System
+);
+
+impl From<Alert> for Problem {
+    fn from(alert: Alert) -> Self {
+        Problem::FrontEnd(Box::new(alert))
+    }
+}
