@@ -162,7 +162,8 @@ fn wifi_mistakes_are_reported_without_the_password() {
         assert!(!problems.contains("secret"), "{problems}");
         assert!(!root.path("run/wifi").exists(), "{problems}");
         let note = root.read("boot/wifi-problem.txt");
-        assert_eq!(note, problems.replace('\n', "\r\n"));
+        let lines = problems.replace("[wifi_settings] ", "");
+        assert_eq!(note, lines.replace('\n', "\r\n"));
     }
 }
 

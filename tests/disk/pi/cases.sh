@@ -309,7 +309,8 @@ old_copy_that_is_unpacked_over_a_store_is_noticed() {
     power_off 1 && tar -cSf old.tar 1/data && power_on 1
     upload 1 a
     power_off 1 && tar -xf old.tar && power_on 1
-    eventually says 1 'may be lost .* no space is freed'
+    eventually says 1 'may be lost'
+    says 1 'no space is freed'
     power_off 1
     "$ROUNDEL" extract 1/data --to saved
     cmp saved/unnamed/* album/a

@@ -58,7 +58,7 @@ smart_reports_wear_only() {
     echo 'Read Device Identity failed: scsi error unsupported scsi opcode' >smart
     [ -z "$(boot)" ]
     grep unknown run/smart
-    sata A PASSED 16 0 | grep '^the disk is wearing out.*reallocated.*Erase and use'
+    sata A PASSED 16 0 | grep '^.disk_worn. the disk is wearing out.*reallocated.*Erase and use'
     [ -z "$(sata B PASSED 20 0)" ]
     sata B PASSED 20 1 | grep unreadable
     sata B PASSED 20 0 | grep unreadable

@@ -156,7 +156,7 @@ loose_cable() {
         done
     done
     says "$other" "pi$loose .*keeps dropping out"
-    [ "$1" = 2 ] || fails says "$other" "pi$other .*keeps dropping out"
+    fails says "$other" "pi$other .*keeps dropping out"
     says "$loose" "pi$loose .*keeps dropping out"
 }
 

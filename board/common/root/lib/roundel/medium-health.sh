@@ -79,10 +79,10 @@ watch_health() {
 
 health_problems() {
     local id symptom
-    [ -z "$has_undervoltage" ] || echo "the supply voltage has dropped too low, which can damage data; use the \
+    [ -z "$has_undervoltage" ] || echo "[voltage_low] the supply voltage has dropped too low, which can damage data; use the \
 official power supply, give the disk its own power, and restart the board"
     read -r id _ _ _ symptom <$wear
     [ -n "$symptom" ] && [ "$id $(storage_state)" = "${uuid:-boot} working" ] || return 0
-    echo "the disk is wearing out: it $symptom; leave it attached, plug in a new disk, and choose Erase and use \
+    echo "[disk_worn] the disk is wearing out: it $symptom; leave it attached, plug in a new disk, and choose Erase and use \
 for the new one under Boards on the web page. The data then moves there"
 }

@@ -48,7 +48,7 @@ describe() {
             echo "$device $fs_uuid"
             [ -z "$fs_is_damaged" ] || : >"$entry/tried"
         elif [ "$fs_label" = ROUNDEL ]; then
-            echo "the disk $name is labelled ROUNDEL but has no usable ext4 file system, so it was left \
+            echo "[disk_unknown $name] the disk $name is labelled ROUNDEL but has no usable ext4 file system, so it was left \
 untouched; check in a computer what it holds" >"$entry/problem"
         fi
         [ "$device" != "$disk" ] || [ -n "$fs_type" ] || continue
@@ -110,7 +110,7 @@ storage_state() {
 publish() {
     local entry list='' stores device name kib time kind board boot in_use
     {
-        [ -z "$store_problem" ] || echo "$store_problem"
+        [ -z "$store_problem" ] || echo "[$store_code] $store_problem"
         health_problems
         for entry in "$disks"/*; do
             [ -e "$entry/about" ] || continue

@@ -7,16 +7,17 @@ uuid='' folder=''
 [ ! -e "$marker" ] || read -r uuid folder <"$marker"
 # While the store's disk is mounted: its device, its directory below $disks, and ext4's error counters.
 store_device='' store_entry='' store_errors=''
-store_problem='' failed_at=0 retry_at=0 retry_pause=5 adapter=''
+store_code='' store_problem='' failed_at=0 retry_at=0 retry_pause=5 adapter=''
 # `failing` while the disk is read-only, and `repair` if its next check must be a full one.
 failing='' next_check=''
 on_computer='A computer may still save the files: see Recovery in the manual'
 new_disk='plug in a new disk, and set that up under Boards on the web page'
 
+# set_problem CODE TEXT: an empty text ends the problem. src/service/health/problem/system.rs has the codes.
 set_problem() {
-    [ "$1" != "$store_problem" ] || return 0
-    store_problem=$1
-    [ -z "$1" ] || say "$1"
+    [ "$2" != "$store_problem" ] || return 0
+    store_code=${2:+$1} store_problem=$2
+    [ -z "$2" ] || say "$2"
     publish
 }
 
@@ -94,10 +95,10 @@ mount_store() {
     read -r name <"$1/name"
     read -r disk _ <"$1/layout"
     adapter=$(usb_device "$disk")
-    set_problem "the disk $name with this board's data is being checked; wait until that is done"
+    set_problem disk_checking "the disk $name with this board's data is being checked; wait until that is done"
     if ! open_disk "$2" || ! is_listable "$at/$folder/store"; then
         detach
-        set_problem "the disk $name with this board's data cannot be read; check its cable and power supply, and \
+        set_problem disk_unreadable "the disk $name with this board's data cannot be read; check its cable and power supply, and \
 keep the disk. $on_computer. To go on without it, $new_disk"
         return 1
     elif is_older; then
@@ -114,12 +115,12 @@ keep the disk. $on_computer. To go on without it, $new_disk"
         [ -n "$failing" ] || next_check=''
         echo "/dev/$2" >/run/medium.device
         rm -f "$disks"/*/stores /run/medium.awaited
-        set_problem "${failing:+the disk $name is failing, so this board only reads it; leave it attached, \
+        set_problem disk_failing "${failing:+the disk $name is failing, so this board only reads it; leave it attached, \
 $new_disk. All readable data then moves there. A computer may still save the rest}"
         say "the store is on /dev/$2, UUID $uuid, folder $folder"
     else
         detach
-        set_problem "the disk $name with this board's data cannot be written; check its cable and power supply"
+        set_problem disk_unwritable "the disk $name with this board's data cannot be written; check its cable and power supply"
     fi
     resume_daemon
     [ -n "$store_device" ]
@@ -150,10 +151,10 @@ keep_mounted() {
         if is_attached "$store_entry"; then
             # ext4 does not flag a file system for a failed read, so the quick check would pass.
             is_offline "$store_entry" || next_check=repair
-            set_problem "the disk with this board's data stopped responding; check its cable and power \
+            set_problem disk_silent "the disk with this board's data stopped responding; check its cable and power \
 supply. If it has died, $new_disk"
         else
-            set_problem "the disk with this board's data was unplugged; plug it in again and the board \
+            set_problem disk_unplugged "the disk with this board's data was unplugged; plug it in again and the board \
 resumes. If it has died, $new_disk"
         fi
         # Killed, because an orderly stop needs the disk.
@@ -174,13 +175,13 @@ resumes. If it has died, $new_disk"
             return
         done <"$entry/ours"
     done
-    case $(echo "$disks"/*/older):$store_problem in
-    *[0-9]/older*) set_problem "an older copy of this board's disk is attached, and is not used; plug in the \
+    case $(echo "$disks"/*/older):$store_code in
+    *[0-9]/older*) set_problem disk_outdated "an older copy of this board's disk is attached, and is not used; plug in the \
 original. If that is lost, continue with the copy under Boards on the web page"
         return
         ;;
-    *unplugged* | *responding*) ;;
-    *) set_problem "the disk with this board's data (UUID $uuid) is missing; plug it in. If it is attached, do not \
+    *:disk_unplugged | *:disk_silent) ;;
+    *) set_problem disk_missing "the disk with this board's data (UUID $uuid) is missing; plug it in. If it is attached, do not \
 erase it. $on_computer. If it has died, $new_disk" ;;
     esac
     # The disk may have been unreadable when it was examined, or its adapter may not have come back.

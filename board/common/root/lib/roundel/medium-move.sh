@@ -210,7 +210,7 @@ adopt_labelled_disk() {
         elif move "$entry" "$device"; then
             end_task 'done' "$outcome"
         else
-            [ -n "$uuid" ] || echo "$why" >"$entry/problem"
+            [ -n "$uuid" ] || echo "[disk_not_adopted $(cat "$entry/name")] $why" >"$entry/problem"
             end_task failed "$why"
         fi
         return

@@ -76,21 +76,22 @@ list_old_stores() {
 
 # store_problem_of DIRECTORY KIND BOARD_NAME: prints the problem of an old store, if it is one.
 store_problem_of() {
-    local disk page='under Boards on the web page'
-    disk="the disk $(cat "$1/name")"
+    local name disk page='under Boards on the web page'
+    name=$(cat "$1/name")
+    disk="the disk $name"
     case $2:$(storage_state) in
-    twin:working) echo "$disk is a clone of this board's disk, and is not used; compare them $page, and unplug one" ;;
-    other:missing) echo "$disk holds the data of the board $3; if the disks were swapped, swap them back" ;;
-    other:*) echo "$disk holds an old store of the board $3 that this board does not use. If that board misses the \
+    twin:working) echo "[disk_cloned $name] $disk is a clone of this board's disk, and is not used; compare them $page, and unplug one" ;;
+    other:missing) echo "[disk_swapped $name] $disk holds the data of the board $3; if the disks were swapped, swap them back" ;;
+    other:*) echo "[store_of_other_board $name] $disk holds an old store of the board $3 that this board does not use. If that board misses the \
 disk, give it back. Otherwise continue with the store $page, or delete it once you have checked your files" ;;
-    pending:*) echo "$disk holds a store that this board takes over once it is in that store's ring; accept this \
+    pending:*) echo "[store_pending $name] $disk holds a store that this board takes over once it is in that store's ring; accept this \
 board there, and wait. If no other board is left, continue with the store $page" ;;
     *) is_in_use "$1" || [ -z "$uuid" ] || return 0 ;;
     esac
     case $2:$(storage_state) in
-    taken:*) echo "this board has taken over the old store on $disk; check your files, and delete that store $page" ;;
-    damaged:working) echo "$disk may hold a store, and needs a repair; continue with it $page" ;;
-    old:working) echo "$disk holds an old store that this board does not use; continue with it \
+    taken:*) echo "[store_taken_over $name] this board has taken over the old store on $disk; check your files, and delete that store $page" ;;
+    damaged:working) echo "[store_damaged $name] $disk may hold a store, and needs a repair; continue with it $page" ;;
+    old:working) echo "[store_unused $name] $disk holds an old store that this board does not use; continue with it \
 $page, or delete it once you have checked your files" ;;
     esac
 }
