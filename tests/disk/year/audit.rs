@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::Year;
 use super::family::{make_s3_key, restic_environment};
 use crate::home::{extract, files_below};
-use crate::house::{TIME_MAX, shell};
+use crate::house::{Defect, TIME_MAX, shell};
 
 /// The last replica of a write may follow its acknowledgement by this much.
 const REPLICA_DELAY: Duration = Duration::from_secs(10);
@@ -50,7 +50,20 @@ impl Year<'_> {
             // A ring that has removed a board has a replica on each of the others.
             let has_shrunk = status["problems"].to_string().contains("was removed, so");
             let is_replicated = status["replicated"] == "yes" && !has_shrunk;
-            if defect.is_some() && asked > defect_since + DETECTION_TIME {
+            let is_detected = asked > defect_since + DETECTION_TIME;
+            if is_detected && defect == Some(Defect::SmallDisk) {
+                // Two replicas are no problem, and the files that were there have kept theirs.
+                let spare = self.house.machines.len() - 2;
+                assert!(!is_clean || spare > 0, "despite a small disk: {status}");
+                let missing = self.missing_replicas(asked - REPLICA_DELAY);
+                let lacking = |photo| missing.iter().filter(|it| it.1 == photo).count();
+                // A board speaks only of the data that it has.
+                let is_own = |photo| !missing.contains(&(machine.name, photo));
+                let has_two = missing
+                    .iter()
+                    .all(|it| lacking(it.1) <= spare || !is_own(it.1));
+                assert!(has_two || !is_replicated, "{missing:?}, despite {status}");
+            } else if is_detected && defect.is_some() {
                 assert!(!is_clean && !is_replicated, "despite {defect:?}: {status}");
             } else if is_replicated && defect.is_none() && !self.has_blundered {
                 let missing = self.missing_replicas(asked - REPLICA_DELAY);

@@ -10,7 +10,7 @@ use roundel_test_support::wait::poll;
 use crate::house::{Defect, House, TIME_MAX, shell};
 
 /// Sentences that ask for nothing, or for nothing yet.
-const INFORMATION: [&str; 13] = [
+const INFORMATION: [&str; 14] = [
     // It ends when the offline board is back.
     "Backups of restic are refused",
     "Edits and removals wait until",
@@ -24,6 +24,7 @@ const INFORMATION: [&str; 13] = [
     "has no link",
     // A hold has to wait for the owner's `undo`: see `release_photos`.
     "The copy of the bucket photos",
+    "You need not do anything",
     "is being resynchronised",
     "Replicas are missing for",
     "has no working disk",
@@ -31,10 +32,14 @@ const INFORMATION: [&str; 13] = [
 ];
 
 /// Acts on one problem. `has_blundered` tells whether the owner has deleted photos by mistake.
+// Long function: one arm for each kind of advice.
 pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mut bool) {
     let says = |text: &str| problem.contains(text);
     let advises = |text: &str| problem.to_lowercase().contains(text);
     let named = |at: &usize| says(house.machines[*at].name);
+    let asks_for_disk = ["use a larger", "a larger disk", "gives every file"]
+        .into_iter()
+        .any(says);
     let broken =
         (house.boards().filter(named)).find_map(|at| Some((at, house.machines[at].defect?)));
     let is_about_disk = says("Check the disk and its cable") || says("Check the device that holds");
@@ -68,9 +73,15 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             fs::remove_file(house.machines[at].disk.path().join("junk")).unwrap();
             house.machines[at].defect = None;
         }
-        Some((at, Defect::SmallDisk)) if says("use a larger") => {
+        Some((at, Defect::SmallDisk)) if asks_for_disk => {
             house.enlarge_disk(at);
             house.machines[at].defect = None;
+        }
+        // The year damages some disks again and again.
+        _ if says("The disk is wearing out") => {
+            let is_worn = |at: &usize| problem.starts_with(house.machines[*at].name);
+            let at = house.boards().find(is_worn).expect("it names its board");
+            house.enlarge_disk(at);
         }
         // The board has got a new disk since, and with it a new id.
         None if says("If it has died") => run_quoted(house, problem, "nodes --forget"),
@@ -91,7 +102,7 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             run_quoted(house, problem, "check --dismiss");
         }
         _ => {
-            let hardware = ["check its power", "free some space", "use a larger"];
+            let hardware = ["check its power", "free some space", "a larger"];
             let is_known = is_about_disk
                 || INFORMATION.into_iter().any(says)
                 || hardware.into_iter().any(advises);
