@@ -159,7 +159,7 @@ impl Failover<'_> {
             return Some((super::OFF.to_owned(), None));
         };
         search.tried = Some(tried);
-        let previous = previous.filter(|it| *it != candidate).or(address);
+        let previous = previous.or(address).filter(|it| *it != candidate);
         let found = self
             .reports(candidate, "free")
             .then(|| Automatic::new(candidate, previous));

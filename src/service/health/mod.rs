@@ -166,7 +166,7 @@ impl<'a> Health<'a> {
     pub(crate) fn note_members(&self, overview: &Overview) {
         self.state()
             .arrivals
-            .note(self.service.now().time, &overview.members);
+            .note(self.service.now().time, overview);
     }
 
     fn state(&self) -> MutexGuard<'_, HealthState> {

@@ -23,44 +23,78 @@ const MISSES_MAX: u64 = 3;
 /// One board of two is named after it has seen this many dropouts of one kind, and fewer of the
 /// other.
 const DROPS_MIN: usize = 2;
+/// A board that returns may spread an old report that another is offline, which that one refutes at
+/// once. Such an outage is shorter than this.
+const OUTAGE_TIME_MIN: Duration = Duration::from_secs(1);
+/// Members that go offline within this time of each other were lost together.
+const TOGETHER_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The returns of one member since its last start.
 #[derive(Default)]
 struct Returns {
     boot: u64,
-    is_offline: bool,
+    /// While it is offline: when that was last seen, and how long it had lasted by then.
+    outage: Option<(Time, Duration)>,
+    /// This board has lost it together with all others, so the fault is this board's own.
+    is_lost_with_all: bool,
     /// At most [`RETURNS_MAX`], oldest first.
     times: VecDeque<Time>,
 }
 
-/// The returns of each member.
+impl Returns {
+    fn add(&mut self, now: Time) {
+        self.times.push_back(now);
+        if self.times.len() > RETURNS_MAX {
+            self.times.pop_front();
+        }
+    }
+}
+
+/// The returns of each member, including this board.
 #[derive(Default)]
-pub(super) struct Arrivals(BTreeMap<Id, Returns>);
+pub(super) struct Arrivals {
+    returns: BTreeMap<Id, Returns>,
+    /// This board has lost several peers at once, and has had none since.
+    is_alone: bool,
+}
 
 impl Arrivals {
-    pub(super) fn note(&mut self, now: Time, members: &[MemberView]) {
-        let mut before = std::mem::take(&mut self.0);
-        for member in members {
-            let known = before
-                .remove(&member.id)
-                .filter(|it| it.boot == member.boot);
+    pub(super) fn note(&mut self, now: Time, overview: &Overview) {
+        let others = || overview.members.iter().filter(|it| it.id != overview.id);
+        let latest = others().map(|it| it.for_time).min().unwrap_or_default();
+        let is_recent = |it: &MemberView| it.for_time <= latest + TOGETHER_TIME_MAX;
+        let is_alone =
+            others().all(|it| !it.alive) && others().filter(|it| is_recent(it)).count() > 1;
+        let (mut before, mut has_returned) = (std::mem::take(&mut self.returns), false);
+        for member in &overview.members {
+            let known = before.remove(&member.id);
+            let known = known.filter(|it| it.boot == member.boot);
             if known.is_none() && !member.alive {
                 continue;
             }
             let mut returns = known.unwrap_or_default();
-            if returns.is_offline && member.alive {
-                returns.times.push_back(now);
+            if let Some((seen, length)) = returns.outage.filter(|_| member.alive) {
+                let length = (length + now.since(seen)).saturating_sub(member.for_time);
+                match returns.is_lost_with_all {
+                    true => has_returned = true,
+                    false if length >= OUTAGE_TIME_MIN => returns.add(now),
+                    false => {}
+                }
             }
-            if returns.times.len() > RETURNS_MAX {
-                returns.times.pop_front();
-            }
-            (returns.boot, returns.is_offline) = (member.boot, !member.alive);
-            self.0.insert(member.id, returns);
+            returns.boot = member.boot;
+            returns.outage = (!member.alive).then_some((now, member.for_time));
+            returns.is_lost_with_all =
+                !member.alive && (returns.is_lost_with_all || is_alone && is_recent(member));
+            self.returns.insert(member.id, returns);
         }
+        if has_returned && std::mem::take(&mut self.is_alone) {
+            self.returns.entry(overview.id).or_default().add(now);
+        }
+        self.is_alone |= is_alone;
     }
 
     fn is_unstable(&self, now: Time, id: &Id) -> bool {
-        self.0.get(id).is_some_and(|Returns { times, .. }| {
+        self.returns.get(id).is_some_and(|Returns { times, .. }| {
             let last = times.get(RETURNS_MAX - 1);
             last.is_some_and(|it| now.since(*it) < STEADY_TIME && it.since(times[0]) < WINDOW)
         })
@@ -95,7 +129,7 @@ impl Arrivals {
                     culprit,
                 }]
             }
-            ([_, _, ..], all) if lost.len() == all => vec![alone(me)],
+            _ if self.is_unstable(now, &overview.id) => vec![alone(me)],
             _ => lost.into_iter().map(alone).collect(),
         }
     }

@@ -105,6 +105,11 @@ fn single_board_reports_a_new_address_a_missing_router_and_an_address_that_it_la
         assert_eq!(codes_after(|it| it.subnet = None).await, "address_changed");
         assert_eq!(codes_after(|it| it.subnet = Some(7)).await, "");
         assert_eq!(Host.holds(address), Some(true));
+        // A borrowed router.
+        let borrowed = codes_after(|it| (it.subnet, it.wifi) = (Some(8), None)).await;
+        assert_eq!(borrowed, "address_changed");
+        assert_eq!(codes_after(|it| it.subnet = Some(7)).await, "");
+        assert_eq!(Host.holds(address), Some(true));
         assert_eq!(
             codes_after(|it| it.is_script_dead = true).await,
             "address_unheld"

@@ -127,3 +127,18 @@ fn silent_router_is_not_resolved_by_the_death_of_a_board() {
         );
     });
 }
+
+#[test]
+fn dropouts_of_different_boards_do_not_add_up() {
+    for (size, order) in [(2, [0, 0, 0, 1]), (3, [0, 0, 0, 1]), (3, [0, 1, 0, 1])] {
+        in_home(size, 0, async move |_| {
+            for index in order {
+                pull_cable(boards(0)[index], 25).await;
+                sleep(SECOND * 40).await;
+            }
+            for board in boards(0) {
+                assert_eq!(read(board).await["alerts"], json!([]), "{size}: {order:?}");
+            }
+        });
+    }
+}
