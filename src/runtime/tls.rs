@@ -1,15 +1,16 @@
-//! TLS 1.3 for the board's port and for the command line. Keys are pinned; names are ignored.
+//! TLS for the board's port and for the command line. Keys are pinned; names are ignored.
 //!
 //! A board authenticates with its identity key: the SHA-256 of the certificate's public key is the
 //! board's id (`security/certificate.rs`). A client must know that id in advance ([`Pin`]); there
-//! are no certificate authorities and no trust on first use. Versions before 1.3 are refused.
+//! are no certificate authorities and no trust on first use. The command line uses only TLS
+//! 1.3. The port also accepts 1.2, with ECDHE and an AEAD cipher, because Windows 10 has no more.
 //! Sessions are not resumed, so no state is kept for a disconnected client. On a CPU without AES
 //! instructions ChaCha20 is preferred, which is several times faster there.
 //!
 //! A client that asks for a name of the owner's imported certificate gets that one instead, and
 //! one that uses the ring's address gets the ring's. The command line always gets the board's.
 //!
-//! Source: RFC 8446; RFC 7469 §2.4 (the form `sha256//…` of a pin, as curl writes it).
+//! Source: RFC 8446; RFC 5246; RFC 7469 §2.4 (the form `sha256//…` of a pin, as curl writes it).
 
 use std::io;
 use std::pin::Pin as Pinned;
@@ -134,7 +135,8 @@ impl Terminator {
     /// Performs the handshake. The caller applies the timeout.
     ///
     /// # Errors
-    /// Fails if the client disconnects, lacks TLS 1.3, or offers neither `http/1.1` nor `h2`.
+    /// Fails if the client disconnects, has neither TLS 1.3 nor 1.2, or offers neither `http/1.1`
+    /// nor `h2`.
     pub async fn accept(&self, stream: Opened<TcpStream>) -> io::Result<EstablishedTls> {
         let (mut config, local) = ((*self.config).clone(), stream.get_ref().local_addr()?);
         config.cert_resolver = Arc::new(Resolver(self.own.clone(), local.ip().to_canonical()));
@@ -176,7 +178,7 @@ fn certified(key: &Arc<dyn rustls::sign::SigningKey>, certificate: Vec<u8>) -> A
 fn server_config(own: Arc<ServerIdentity>, has_aes: bool) -> Result<ServerConfig, TlsError> {
     let provider = Arc::new(provider(has_aes));
     let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])?
+        .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Resolver(own, [0; 4].into())));
     config.ignore_client_order = !has_aes;
@@ -190,8 +192,12 @@ fn server_config(own: Arc<ServerIdentity>, has_aes: bool) -> Result<ServerConfig
 pub fn provider(has_aes: bool) -> CryptoProvider {
     let mut provider = ring::default_provider();
     if !has_aes {
-        let chacha = ring::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256;
-        provider.cipher_suites.sort_by_key(|suite| *suite != chacha);
+        let chacha = [
+            ring::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+            ring::cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
+            ring::cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+        ];
+        (provider.cipher_suites).sort_by_key(|suite| !chacha.contains(suite));
     }
     provider
 }
@@ -463,6 +469,8 @@ mod tests {
 
     const CHACHA: CipherSuite = CipherSuite::TLS13_CHACHA20_POLY1305_SHA256;
     const AES: CipherSuite = CipherSuite::TLS13_AES_128_GCM_SHA256;
+    const CHACHA_1_2: CipherSuite = CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256;
+    const AES_1_2: CipherSuite = CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256;
 
     /// Returns the suite negotiated between a board and a client that offers these, in this order.
     fn negotiated(board_has_aes: bool, offered: [CipherSuite; 2]) -> Option<CipherSuite> {
@@ -489,7 +497,7 @@ mod tests {
             provider: ours.clone(),
         };
         let mut config = ClientConfig::builder_with_provider(ours)
-            .with_protocol_versions(&[&rustls::version::TLS13])
+            .with_safe_default_protocol_versions()
             .unwrap()
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
@@ -497,25 +505,26 @@ mod tests {
         config.alpn_protocols = vec![HTTP.to_vec()];
         let name = ServerName::try_from("192.0.2.1").unwrap();
         let mut client = ClientConnection::new(Arc::new(config), name).unwrap();
-        while client.is_handshaking() || board.is_handshaking() {
-            let mut records = Vec::new();
-            client.write_tls(&mut records).unwrap();
-            board.read_tls(&mut &records[..]).unwrap();
-            board.process_new_packets().unwrap();
-            let mut records = Vec::new();
-            board.write_tls(&mut records).unwrap();
-            client.read_tls(&mut &records[..]).unwrap();
-            client.process_new_packets().unwrap();
-        }
-        client.negotiated_cipher_suite().map(|it| it.suite())
+        let mut hello = Vec::new();
+        client.write_tls(&mut hello).unwrap();
+        board.read_tls(&mut &hello[..]).unwrap();
+        board.process_new_packets().unwrap();
+        board.negotiated_cipher_suite().map(|it| it.suite())
     }
 
     #[test]
     fn chacha20_is_chosen_where_either_side_lacks_aes() {
-        assert_eq!(negotiated(true, [AES, CHACHA]), Some(AES));
-        assert_eq!(negotiated(true, [CHACHA, AES]), Some(CHACHA));
-        assert_eq!(negotiated(false, [AES, CHACHA]), Some(CHACHA));
-        assert_eq!(negotiated(false, [CHACHA, AES]), Some(CHACHA));
+        for (aes, chacha) in [(AES, CHACHA), (AES_1_2, CHACHA_1_2)] {
+            assert_eq!(negotiated(true, [aes, chacha]), Some(aes));
+            assert_eq!(negotiated(true, [chacha, aes]), Some(chacha));
+            assert_eq!(negotiated(false, [aes, chacha]), Some(chacha));
+            assert_eq!(negotiated(false, [chacha, aes]), Some(chacha));
+        }
+    }
+
+    #[test]
+    fn tls_1_3_is_chosen_before_a_faster_cipher() {
+        assert_eq!(negotiated(false, [CHACHA_1_2, AES]), Some(AES));
     }
 
     #[test]

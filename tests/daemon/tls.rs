@@ -82,15 +82,6 @@ fn third_party_clients_use_tls_1_3_with_identity_key() {
                 "{printed}"
             );
         }
-        for old in ["-tls1_2", "-tls1_1"] {
-            let refused = s_client(at, &[old]);
-            assert!(!refused.status.success(), "{old} is refused");
-            let printed = text(&refused.stdout);
-            assert!(
-                printed.contains("no peer certificate available"),
-                "{printed}"
-            );
-        }
         let pem = certificate(at);
         let key = output("openssl", &["x509", "-noout", "-pubkey"], &pem).stdout;
         let der = output("openssl", &["pkey", "-pubin", "-outform", "der"], &key).stdout;
@@ -106,6 +97,34 @@ fn third_party_clients_use_tls_1_3_with_identity_key() {
         ] {
             let verified = output("openssl", &[&verify, more, &[path]].concat(), b"");
             assert!(verified.status.success(), "{}", text(&verified.stderr));
+        }
+        assert_healthy(&mut daemon);
+    });
+}
+
+#[test]
+fn tls_1_2_needs_ecdhe_and_an_aead_cipher() {
+    isolated(|| {
+        let data = tempfile::tempdir().expect("a directory");
+        let mut daemon = start_board(data.path(), &[]);
+        // The first suite, the curves and the signatures that Windows 10 offers.
+        let suite = "ECDHE-ECDSA-AES256-GCM-SHA384";
+        let windows = format!(
+            "-tls1_2 -cipher {suite} -curves X25519:P-256:P-384 \
+             -sigalgs RSA+SHA256:ECDSA+SHA256:ECDSA+SHA384"
+        );
+        let printed = |options: &str| {
+            text(&s_client(daemon.address, &Vec::from_iter(options.split(' '))).stdout)
+        };
+        let accepted = printed(&windows);
+        let expected = format!("New, TLSv1.2, Cipher is {suite}");
+        assert!(accepted.contains(&expected), "{accepted}");
+        for old in [
+            "-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA256",
+            "-tls1_1 -cipher ALL:@SECLEVEL=0",
+        ] {
+            let refused = printed(old);
+            assert!(refused.contains("no peer certificate"), "{old}: {refused}");
         }
         assert_healthy(&mut daemon);
     });
