@@ -21,6 +21,7 @@ mod dry_run;
 mod file;
 mod gateway;
 mod hello;
+mod job;
 mod keyed;
 mod kv;
 mod leak;

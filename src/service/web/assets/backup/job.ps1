@@ -1,9 +1,15 @@
 # The daily backup to a roundel ring. Its settings, password and log are in the same folder.
-# Without a mode it backs up once a day. The modes are now, repair and restore.
-# The ring gets a report with counts and the chosen folders, but no names of files.
-param([string]$mode)
+# Without a mode it backs up once a day. The modes are now, repair, restore, address HOST[:PORT],
+# and schedule and remove, which install and remove the task.
+# The ring gets a report with counts, the computer's name and the chosen folders, but no names of files.
+param([string]$mode, [string]$newAddress)
 $here, $bucket, $restic = $PSScriptRoot, (Split-Path -Leaf $PSScriptRoot), "$PSScriptRoot/restic.ps1"
 $today, $now = (Get-Date -Format yyyy-MM-dd), [DateTimeOffset]::UtcNow.ToUnixTimeSeconds()
+$task, $run = "roundel-backup-$bucket", "powershell -ExecutionPolicy Bypass -File `"$PSCommandPath`""
+# The seconds that restic gets to open the backup, and the interval at which a run checks that it still can.
+$patience = 60
+# A scheduled restic is ended after these seconds, not counting sleep. The next run uses what it has stored.
+$commandSecondsMax = 86400
 # More unreadable files than this are a problem.
 $lockedMax = 20
 
@@ -12,36 +18,142 @@ function Load([string]$name) { if ([IO.File]::Exists("$here/$name")) { [IO.File]
 function Number([string]$name) { [long]"0$(Load $name)" }
 function Agrees([string]$question) { $mode -eq 'repair' -and (Read-Host "$question [y/N]") -eq 'y' }
 
-# With -K login a request is signed, which does not reveal the key.
 function Request([string]$to, [string]$path, [string[]]$options = @()) {
     curl.exe -q -fks --noproxy '*' --connect-timeout 5 -m 60 @options "https://${to}/$path"
 }
 
-# Only this ring has a repository that the password opens. restic may not resolve a name that curl does.
-function FindRing {
-    $last = Load host
-    foreach ($it in @($last) + @(Load addresses) + @(Load boards) | Select-Object -Unique) {
-        $address = Request $it "$bucket/config" '-K', 'login', '-4', '-o', 'probed', '-w', '%{remote_ip}:%{remote_port}'
-        if ($LASTEXITCODE) { continue }
-        Save host $address
-        & $restic --no-lock cat config >$null
-        if ($LASTEXITCODE) { continue }
-        $state = Request $address 'rpc?jsonrpc&method=get_cluster_state'
-        if ($state) { Save boards (($state | ConvertFrom-Json).result.cluster.nodes | ForEach-Object { "$($_.addr):$($_.port)" }) }
-        return
+# A signature does not reveal the key. curl before 7.87 always signs the hash of the body, and before 7.86 the
+# host without its port, so the headers say just that.
+function Signed([string]$to, [string]$file, [string[]]$options = @(), [byte[]]$body = @()) {
+    $digest = [BitConverter]::ToString([Security.Cryptography.SHA256]::Create().ComputeHash($body)).Replace('-', '').ToLower()
+    Request $to "$bucket/$file" (@('-K', 'login', '-H', "Host: $($to -replace ':\d+$')", '-H', "x-amz-content-sha256: $digest") + $options)
+}
+
+# Runs restic, and kills it once the condition holds for the seconds waited. Returns the lines of both its streams.
+function Supervise([string]$at, [scriptblock]$condition, [string[]]$arguments) {
+    $global:LASTEXITCODE = 1
+    $program = & $restic --program
+    if (-not $program) { return 'restic is not installed' }
+    $start = [Diagnostics.ProcessStartInfo]::new($program, "--insecure-tls --repo s3:https://$at/$bucket --password-file password `"$($arguments -join '" "')`"")
+    $start.WorkingDirectory, $start.UseShellExecute, $start.RedirectStandardOutput, $start.RedirectStandardError = $here, $false, $true, $true
+    $start.StandardOutputEncoding = $start.StandardErrorEncoding = [Text.Encoding]::UTF8
+    $env:AWS_ACCESS_KEY_ID, $env:AWS_SECRET_ACCESS_KEY = (Load login)[0] -replace 'user = ' -split ':'
+    $process, $waited = [Diagnostics.Process]::Start($start), 0
+    try {
+        $streams = $process.StandardOutput, $process.StandardError
+        $reads = $streams[0].ReadLineAsync(), $streams[1].ReadLineAsync()
+        while ($open = @($reads -ne $null)) {
+            if ([Threading.Tasks.Task]::WaitAny([Threading.Tasks.Task[]]$open, 1000) -lt 0 -and (& $condition (++$waited))) { $global:LASTEXITCODE = 1; return }
+            foreach ($it in 0, 1) {
+                if (-not $reads[$it].IsCompleted) { continue }
+                $line, $reads[$it] = $reads[$it].Result, $null
+                if ($null -ne $line) { $reads[$it] = $streams[$it].ReadLineAsync(); $line }
+            }
+        }
+        $process.WaitForExit()
+        $global:LASTEXITCODE = $process.ExitCode
+    } finally {
+        if (-not $process.HasExited) { $process.Kill(); $process.WaitForExit() }
+        # While a handle is open, restic takes the lock of a killed process for a live one.
+        $process.Dispose()
     }
-    Save host $last
-    Write-Host 'NO BACKUP: the ring was not found, or it no longer has this backup or its key. See its web page.'
-    exit 1
+}
+
+# Only this ring has a repository that the password opens.
+function Opens([string]$at) {
+    $script:opened = @(Supervise $at { $args[0] -ge $patience } '--no-lock', 'cat', 'config')
+    -not $LASTEXITCODE
+}
+
+# After a stall, restic is not started until the ring is found again.
+function Restic {
+    if ($script:isStalled) { $global:LASTEXITCODE = 1; return }
+    Supervise (Load host) -arguments $args {
+        $script:isStalled = $args[0] % $patience -eq 0 -and -not (Opens (Load host)) -and -not (Opens (Load host))
+        $script:isStalled -or ($mode -eq 'locked' -and $args[0] -ge $commandSecondsMax)
+    }
+}
+
+# Returns the address if restic opens the backup there, and else sets the cause if something answers.
+# curl resolves names that restic may not, and shows why the ring refuses a request.
+function Probe([string]$at) {
+    Save answer
+    $address = Signed $at config '--no-fail', '-4', '-o', 'answer', '-w', '%{remote_ip}:%{remote_port}'
+    if ($LASTEXITCODE -in 6, 7, 28) { return }
+    if ("$address" -notmatch '^\d') { $address = $at }
+    $reason = switch -Regex ("$(Load answer)") {
+        '<Code>InvalidAccessKeyId<' { "The ring at $at refuses this computer's key: the backup was retired or taken over, or its key was revoked. Set it up again on the web page, or end it with: $run remove" }
+        '<Code>RequestTimeTooSkewed<' { "A clock is wrong. This computer has $([DateTime]::UtcNow.ToString('u').Substring(0, 16)) UTC, and the ring $($_ -replace '.*<ServerTime>(.{10})T(.{5}).*', '$1 $2'). Correct the wrong one." }
+        '<Code>NoSuch(Bucket|Key)<' { "The ring at $at no longer has this backup. See its web page." }
+        default { if (Opens $address) { return $address }; "restic cannot open the backup at ${at}: $(($script:opened + 'no answer')[0])." }
+    }
+    if (-not $script:cause) { $script:cause = $reason }
+}
+
+function FindRing {
+    $script:cause, $script:isStalled, $first = '', $false, @(Load addresses)[0]
+    foreach ($it in @(Load addresses) + @(Load boards) + @(Load host) | Select-Object -Unique) { if ($address = Probe $it) { break } }
+    # A firewall may block curl and not restic.
+    if (-not $address -and -not $script:cause -and (Opens $first)) { $address = $first }
+    if (-not $address) {
+        if (-not $script:cause) { $script:cause = "The ring was not found. Check that it is on, and that this computer is at home. If it has a new address, run: $run address NEW-ADDRESS" }
+        Save cause $script:cause
+        Write-Host "NO BACKUP: $script:cause"
+        exit 1
+    }
+    Save host $address
+    $state = Request $address 'rpc?jsonrpc&method=get_cluster_state'
+    if ($state) { Save boards (($state | ConvertFrom-Json).result.cluster.nodes | ForEach-Object { "$($_.addr):$($_.port)" }) }
+}
+
+function SetAddress([string]$at) {
+    if ($at -notmatch '^[a-z0-9.:-]+$') { 'Give the address of the ring, for example: address 192.168.1.20'; exit 2 }
+    $address = Probe $at
+    if (-not $address -and $at -notmatch ':') { $at += ':38400'; $address = Probe $at }
+    if (-not $address) { "$(@($script:cause, "The ring was not found at $newAddress." -ne $null)[0]) Nothing was changed."; exit 1 }
+    Save addresses (@($at) + @(Load addresses) | Select-Object -Unique); Save host $address
+    "The backup now looks for the ring at $at first."
+}
+
+# Installs the task, and proves it: the scheduler must then start the job. A headless console opens no window.
+function Schedule {
+    Save started
+    $action = New-ScheduledTaskAction -Execute conhost.exe -Argument "--headless powershell.exe -NoProfile -NonInteractive -ExecutionPolicy Bypass -File `"$PSCommandPath`""
+    $times = '08:00', '12:00', '16:00', '19:00', '22:00' | ForEach-Object { New-ScheduledTaskTrigger -Daily -At $_ }
+    $settings = New-ScheduledTaskSettingsSet -StartWhenAvailable -AllowStartIfOnBatteries -DontStopIfGoingOnBatteries
+    try {
+        Register-ScheduledTask -TaskName $task -Action $action -Trigger $times -Settings $settings -Force -ErrorAction Stop >$null
+        Start-ScheduledTask -TaskName $task -ErrorAction Stop
+    } catch { return "$_" }
+    foreach ($second in 1..($patience * 3 / 2)) { if ([IO.FileInfo]::new("$here/started").Length) { return }; Start-Sleep 1 }
+}
+
+# After three days without a good backup, tells the user once a day. The ring may be unable to.
+function Notify {
+    $since = if (Number good_s) { Number good_s } else { Number set_up_s }
+    $days = [Math]::Truncate(([DateTimeOffset]::UtcNow.ToUnixTimeSeconds() - $since) / 86400)
+    if ([Math]::Abs($days) -lt 3 -or (Load notified) -eq $today) { return }
+    $title = if ($days -gt 0) { "No good backup for $days days" } else { 'No good backup' }
+    try {
+        $toasts = [Windows.UI.Notifications.ToastNotificationManager, Windows.UI.Notifications, ContentType = WindowsRuntime]
+        $toast = $toasts::GetTemplateContent('ToastText02')
+        $lines = @($toast.GetElementsByTagName('text'))
+        $lines[0].InnerText, $lines[1].InnerText = $title, "$(Load cause)"
+        # Only an installed program may notify, so this is the id of Windows PowerShell.
+        $toasts::CreateToastNotifier('{1AC14E77-02E7-4E5D-B744-2EB1AE5198B7}\WindowsPowerShell\v1.0\powershell.exe').Show([Windows.UI.Notifications.ToastNotification]::new($toast))
+    } catch { msg.exe $env:USERNAME "$title. $(Load cause)" }
+    Save notified $today
 }
 
 function Finish([string]$state, [string]$message) {
     Write-Host $message
+    Save cause $message
     $counts = 'good_s', 'verified_s', 'files', 'bytes', 'locked', 'closed' | ForEach-Object { "$_=$(Number $_)" }
-    $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(Load folders | ForEach-Object { "folder=$_" })
-    $text = (@("state=$state", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
-    [IO.File]::WriteAllBytes("$here/report", [Text.Encoding]::UTF8.GetBytes($text)[0..3999])
-    Request (Load host) "$bucket/roundel-report.txt" '-K', 'login', '-T', 'report' >$null
+    $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(ReadFolders | ForEach-Object { "folder=$_" })
+    $text = (@("state=$state", 'job=2', "computer=$([Environment]::MachineName)", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
+    $report = [Text.Encoding]::UTF8.GetBytes($text)[0..3999]
+    [IO.File]::WriteAllBytes("$here/report", $report)
+    Signed (Load host) roundel-report.txt '-X', 'PUT', '-H', 'Content-Type: text/plain', '--data-binary', '@report' $report >$null
     if ($LASTEXITCODE) { Write-Host 'The ring did not take the report.'; Save last }
     exit [int]($state -ne 'good')
 }
@@ -58,12 +170,26 @@ function HasFile([string]$path) {
     [IO.Directory]::Exists($path) -and (Get-ChildItem -File -Recurse -LiteralPath $path -ErrorAction Ignore | Select-Object -First 1)
 }
 
+# Returns the paths in folders, whichever editor has saved it.
+function ReadFolders {
+    Load folders | ForEach-Object { $_.Trim().Trim('"') } | Where-Object { $_ } |
+        ForEach-Object { [IO.Path]::Combine($HOME, ($_ -replace '^~([/\\]|$)')) } | Select-Object -Unique
+}
+
+# OneDrive moves folders such as Documents, and may leave the old one behind. Returns the path in the new one.
+function Relocated([string]$path) {
+    foreach ($name in 'Desktop', 'MyDocuments', 'MyPictures', 'MyMusic', 'MyVideos') {
+        $old, $new = (Join-Path $HOME ($name -replace '^My')), [Environment]::GetFolderPath($name)
+        if ($new -and $new -notin $old, $HOME -and $path -match "^$([regex]::Escape($old))([/\\]|$)") { $new + $path.Substring($old.Length) }
+    }
+}
+
 # Saves the folders to back up as found, and those within them that cannot be opened as denied.
 function ListFolders {
     $found, $missing, $links, $unplugged, $seen = @(), @(), @(), @(), @(Load seen)
-    foreach ($it in Load folders) {
-        $real = Resolve $it
-        if (HasFile $real) { $found += $real } else { $missing += $it }
+    foreach ($it in ReadFolders) {
+        $real = @(@($it) + @(Relocated $it) | ForEach-Object { Resolve $_ } | Where-Object { HasFile $_ })
+        if ($real) { $found += $real } else { $missing += $it }
     }
     # A subfolder that has moved to another disk stays in the backup. Other links may lead anywhere.
     foreach ($sub in @($found | ForEach-Object { Get-ChildItem -LiteralPath $_ } | Where-Object { $_.PSIsContainer -or $_.FullName -in $seen })) {
@@ -84,10 +210,10 @@ function Check([string[]]$options = @()) {
     foreach ($try in 1, 2) {
         # restic would ask for each missing pack for minutes.
         $text = [Collections.Generic.List[string]]::new()
-        & $restic check @options 2>&1 | Where-Object { $text.Add("$_"); "$_" -match '^pack .*does not exist' } | Select-Object -First 1 >$null
+        Restic check @options | Where-Object { $text.Add("$_"); "$_" -match '^pack .*does not exist' } | Select-Object -First 1 >$null
         if ($text -match 'no errors were found') { return $true }
         FindRing
-        & $restic unlock >$null
+        Restic unlock >$null
     }
     $text | Select-Object -Last 20 | Write-Host
     if (-not ($text -match '^pack .*does not exist|contains errors|LoadIndex returned|index is damaged')) { Finish failed 'The backup could not be checked.' }
@@ -98,26 +224,25 @@ function Check([string[]]$options = @()) {
 # restic keeps using a pack with wrong bytes. Its name is its hash, which proves the damage. A copy stays here.
 # restic 0.17 saves the intact parts.
 function SetDamagedPacksAside {
-    $said = "$(& $restic check --read-data 2>&1)"
-    foreach ($id in @(& $restic --quiet list packs) | Where-Object { $said -match "(pack|want) $($_.Substring(0, 8))" }) {
-        $pack = "$bucket/data/$($id.Substring(0, 2))/$id"
-        Request (Load host) $pack '-K', 'login', '-o', 'pack'
+    $said = "$(Restic check --read-data)"
+    foreach ($id in @(Restic --quiet list packs) -match '^[0-9a-f]{64}$' | Where-Object { $said -match "(pack|want) $($_.Substring(0, 8))" }) {
+        Signed (Load host) "data/$($id.Substring(0, 2))/$id" '-o', 'pack'
         if ($LASTEXITCODE -or (Get-FileHash pack -ErrorAction Stop).Hash -eq $id) { continue }
-        & $restic repair packs $id
+        Restic repair packs $id
         if ($LASTEXITCODE) { Finish damaged 'The backup is DAMAGED. Run "winget upgrade restic.restic", and repair it again.' }
     }
 }
 
 function RebuildIndex([string[]]$options = @()) {
-    & $restic repair index @options 2>$null
-    if ($LASTEXITCODE) { & $restic rebuild-index @options }
+    Restic repair index @options >$null
+    if ($LASTEXITCODE) { Restic rebuild-index @options }
 }
 
 function Verify {
     if ($mode -eq 'repair' -and (Load damaged)) {
         if (-not (Check '--read-data')) {
             if (-not (Agrees 'Earlier backups lack files. Give those files up?')) { return }
-            & $restic repair snapshots --forget 2>$null
+            Restic repair snapshots --forget
             if ($LASTEXITCODE) { 'This needs restic 0.16 or later. Run: winget upgrade restic.restic' }
             if (-not (Check '--read-data')) { return }
         }
@@ -130,13 +255,14 @@ function Verify {
 # Ends the run if the new snapshot lacks more than the owner has accepted.
 function Judge([object]$summary) {
     if ((Load denied | Where-Object { $_ -notin @(Load denied.accepted) }) -or (Number locked) -gt (Number locked.accepted) + $lockedMax) {
-        if (-not (Agrees 'Leave out what cannot be read?')) { Finish incomplete 'The backup is INCOMPLETE. Make the folders and files above readable.' }
+        if (-not (Agrees 'Leave out what cannot be read?')) { Finish incomplete 'The backup is INCOMPLETE. Make the folders and files readable that Repair names.' }
         Save denied.accepted (Load denied); Save locked.accepted (Number locked)
     }
     $files, $bytes = $summary.total_files_processed, $summary.total_bytes_processed
+    if (-not $files) { Finish failed 'The backup holds NO FILES. Those that are only in the cloud are left out.' }
     if ($files * 3 -lt (Number files) * 2 -or $bytes * 3 -lt (Number bytes) * 2) {
         "The backup has SHRUNK from $(Number files) files and $(Number bytes) bytes to $files and $bytes."
-        if (-not (Agrees 'Did you remove them on purpose?')) { Finish shrunk 'All earlier backups are kept. On the web page choose Restore, or Repair if you removed the files on purpose.' }
+        if (-not (Agrees 'Did you remove them on purpose?')) { Finish shrunk 'Files are MISSING. All earlier backups are kept. On the web page choose Restore, or Repair if you removed the files on purpose.' }
     }
     Save files $files; Save bytes $bytes; Save snapshot $summary.snapshot_id; Save good_s $now
 }
@@ -144,7 +270,7 @@ function Judge([object]$summary) {
 # Returns the newest snapshot's id and size, as the lines of a report.
 function DescribeLatest {
     [long]$files, [long]$bytes = 0, 0
-    & $restic --no-lock ls --json latest 2>$null | ForEach-Object {
+    Restic --no-lock ls --json latest | ForEach-Object {
         if ($_ -match '"type":"file"') { $files++; $bytes += '0' + [regex]::Match($_, '(?<="size":)\d+').Value }
         elseif ($_ -match '"id":"') { $_ -replace '.*"id":"([0-9a-f]+).*', 'snapshot=$1' }
     }
@@ -152,29 +278,38 @@ function DescribeLatest {
 }
 
 function BackUp {
+    if ($mode -eq 'repair') { Schedule }
+    Save cause "The last backup has not finished. See $here\log"
     FindRing
     # A job compares its first backup with the last good one of the job before it, which may have left no report.
     if (-not (Load files)) {
-        $earlier = @(Request (Load host) "$bucket/roundel-report.txt" '-K', 'login')
+        $earlier = @(Signed (Load host) roundel-report.txt)
         if (-not $earlier) { $earlier = @(DescribeLatest) }
         'good_s', 'snapshot', 'bytes', 'files' | ForEach-Object { Save $_ ($earlier -match "^$_=" -replace '.*=') }
     }
     ListFolders
     if (Load missing) {
         'These folders are missing, empty or unreadable:'; Load missing
-        if (-not ((Load found) -and (Agrees 'Stop backing them up?'))) { Finish missing 'NO BACKUP was made. Bring them back. If they have moved, choose Add a folder on the web page, and then Repair.' }
-        Save folders (Load folders | Where-Object { $_ -notin @(Load missing) }); Save missing
+        if (-not ((Load found) -and (Agrees 'Stop backing them up?'))) { Finish missing 'NO BACKUP was made, because a folder is missing. Bring it back. If it has moved, choose Add a folder on the web page, and then Repair.' }
+        Save folders (ReadFolders | Where-Object { $_ -notin @(Load missing) }); Save missing
     }
-    & $restic --quiet unlock
-    $force = @()
+    Restic --quiet unlock
+    # Without this option, restic downloads every file that is only in the cloud.
+    $options = @(if (@(Restic backup --help) -match 'exclude-cloud-files') { '--exclude-cloud-files' })
     if ($mode -eq 'repair' -and ((Load damaged) -or -not (Check @(Load check-options)))) {
         RebuildIndex '--read-all-packs'
         SetDamagedPacksAside
         RebuildIndex
-        $force = @('--force')
+        $options += '--force'
     }
     if ($mode -eq 'repair') { Save check-options }
-    $lines = @(& $restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp "--exclude=$here/pack*" @force 2>&1 | ForEach-Object { "$_" })
+    foreach ($try in 1, 2) {
+        $lines = @(Restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp "--exclude=$here/pack*" @options)
+        if (-not $script:isStalled) { break }
+        'The board stopped answering.'
+        FindRing
+        Restic --quiet unlock
+    }
     $summary = $lines -match '"snapshot_id"' | ConvertFrom-Json
     # Running programs always lock their own files.
     Save locked @($lines -match '"during":"archival"' -notmatch '\\AppData\\|\\ntuser\.').Count
@@ -183,14 +318,30 @@ function BackUp {
     if ($summary) { Save last $today }
     if ((Load damaged) -and $mode -eq 'repair') { Finish damaged 'The backup is still DAMAGED. Repair it again, and give up the damaged files. If that fails, keep it and set up one with a new name.' }
     if (Load damaged) { Finish damaged 'The backup is DAMAGED. Choose Repair on the web page.' }
-    if (-not $summary) { Finish failed 'NO BACKUP was made, for the reason above.' }
+    if (-not $summary) { Finish failed "NO BACKUP was made: $((@('restic did not finish. The next run continues.') + $lines -ne '')[-1])" }
     Judge $summary
     # Snapshots with other folders expire with the rest. The last ones of an earlier computer stay.
-    & $restic --quiet forget --group-by host --keep-within 7d --keep-weekly 5 --keep-monthly 12 --prune
+    Restic --quiet forget --group-by host --keep-within '7d' --keep-weekly 5 --keep-monthly 12 --prune
+    if ($mode -ne 'locked' -and $now - (Number started) -gt 259200) {
+        Save last
+        Finish unscheduled "The backup was made, but NO DAILY BACKUP runs. Choose Repair on the web page, or see the task $task in Task Scheduler."
+    }
     Finish good "The backup is good: $(Number files) files."
 }
 
 Set-Location -LiteralPath $here
+switch ($mode) {
+    'address' { SetAddress ($newAddress -replace '^.*://' -replace '/.*'); exit 0 }
+    'schedule' { Schedule; exit [int](-not [IO.FileInfo]::new("$here/started").Length) }
+    'remove' {
+        Get-ScheduledTask -TaskName $task -ErrorAction Ignore | Unregister-ScheduledTask -Confirm:$false -ErrorAction Stop
+        Save started
+        "The daily backup is off. The ring keeps its files, and their password stays in $here\password"
+        exit 0
+    }
+    '' { Save started $now }
+    { $_ -notin '', 'now', 'repair', 'restore', 'locked' } { 'The modes are now, repair, restore, address HOST[:PORT], schedule and remove.'; exit 2 }
+}
 if ($mode -eq 'restore') {
     FindRing
     $target = Join-Path $HOME "restored-$(Get-Date -Format yyyy-MM-dd-HHmmss)"
@@ -218,7 +369,10 @@ if ($mode -eq 'restore') {
 }
 # The scheduled run calls this script again, to log all output and the result.
 if ($mode -eq 'locked') { BackUp }
-try { $lock = [IO.File]::Open("$here/lock", 'OpenOrCreate', 'ReadWrite', 'None') } catch { 'A backup is running already.'; exit 1 }
+try { $lock = [IO.File]::Open("$here/lock", 'OpenOrCreate', 'ReadWrite', 'None') } catch {
+    if (-not $mode) { Notify; exit 0 }
+    'A backup is running already.'; exit 1
+}
 try {
     if ($mode) { BackUp }
     if ((Load last) -eq $today) { exit }
@@ -226,4 +380,4 @@ try {
     & $PSCommandPath locked *>&1 | Out-File -Encoding utf8 -LiteralPath "$here/log"
     Save result $LASTEXITCODE
     exit $LASTEXITCODE
-} finally { $lock.Close() }
+} finally { $lock.Close(); if (-not $mode) { Notify } }

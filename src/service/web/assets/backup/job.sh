@@ -1,57 +1,209 @@
 #!/bin/sh
 # The daily backup to a roundel ring. Its settings, password and log are in the same folder.
 #
-#   run            what the scheduler starts every hour; it backs up once a day
-#   run now        backs up now
-#   run repair     repairs the backup, and asks before it accepts a loss
-#   run restore    restores the last good backup into a new folder
+#   run                        what the scheduler starts every hour; it backs up once a day
+#   run now                    backs up now
+#   run repair                 repairs the schedule and the backup, and asks before it accepts a loss
+#   run restore                restores the last good backup into a new folder
+#   run address HOST[:PORT]    looks for the ring there first
+#   run schedule               installs the schedule
+#   run remove                 removes the schedule, and keeps this folder
 #
-# The ring gets a report with counts and the chosen folders, but no names of files.
+# The ring gets a report with counts, the computer's name and the chosen folders, but no names of files.
 set -eu
 cd "${0%/*}"
-mode=${1:-scheduled}
+mode=${1:-scheduled} bucket=${PWD##*/} system=$(cat system)
+job=roundel-backup-$bucket run=.config/roundel/backups/$bucket/run
+plist=$HOME/Library/LaunchAgents/$job.plist unit=${XDG_CONFIG_HOME:-$HOME/.config}/systemd/user/$job
 # More unreadable files than this are a problem.
 locked_max=20
+# The time that restic gets to open the backup, and the interval at which a run checks that it still can.
+patience_s=60
+# A scheduled restic is ended after this time, not counting sleep. The next run uses what it has stored.
+command_s_max=86400
+[ "$mode" = scheduled ] || command_s_max=none
 
 # number FILE
 number() {
     grep -sx '[0-9][0-9]*' "$1" || echo 0
 }
 
-# request PATH [OPTION...]: with `-K login` it is signed, which does not reveal the key.
+sha256() {
+    { sha256sum 2>/dev/null || shasum -a 256; } | cut -c 1-64
+}
+
+# request PATH [OPTION...]
 request() {
     path=$1 && shift
     curl -q -fks --noproxy '*' --connect-timeout 5 -m 60 "$@" "https://${host}/$path"
 }
 
-# Only this ring has a repository that the password opens. restic may not resolve a name that curl does.
+# signed FILE BODY [OPTION...]: a signature does not reveal the key. curl before 7.87 always signs the
+# hash of the body, and before 7.86 the host without its port, so the headers say just that.
+signed() {
+    path=$bucket/$1 digest=$(sha256 <"$2") && shift 2
+    request "$path" -K login -H "Host: ${host%:*}" -H "x-amz-content-sha256: $digest" "$@"
+}
+
+# supervise SECONDS ARGUMENT...: runs restic, and kills it after that time or when the board no longer answers.
+# macOS has no timeout command.
+supervise() {
+    limit_s=$1 && shift
+    ./restic "$@" </dev/null &
+    pid=$! status=0 waited_s=0
+    while sleep 1 && kill -0 "$pid"; do
+        waited_s=$((waited_s + 1))
+        if [ "$waited_s" != "$limit_s" ]; then
+            if [ $((waited_s % patience_s)) != 0 ] || opens "$host" || opens "$host"; then continue; fi
+            : >stalled
+        fi
+        kill -9 "$pid"
+    done >/dev/null 2>&1 9>&- &
+    { wait "$pid" || status=$?; kill $! || :; wait $! || :; } 2>/dev/null
+    return "$status"
+}
+
+# opens ADDRESS: only this ring has a repository that the password opens.
+opens() (
+    export ROUNDEL_HOST="$1"
+    supervise "$patience_s" --no-lock cat config >/dev/null
+)
+
+# After a stall, restic is not started until the ring is found again.
+restic() {
+    [ ! -e stalled ] && supervise "$command_s_max" "$@"
+}
+
+# probe HOST: sets `host` if restic opens the backup there, and else `cause` if something answers.
+# curl resolves names that restic may not, and shows why the ring refuses a request.
+probe() {
+    host=$1 && : >answer
+    host=$(signed config /dev/null --no-fail -4 -o answer -w '%{remote_ip}:%{remote_port}') || case $? in 6 | 7 | 28) return 1 ;; esac
+    case $host in '' | :*) host=$1 ;; esac
+    case $(LC_ALL=C sed -n 's/.*<Code>\([A-Za-z]*\)<.*/\1/p' answer) in
+    InvalidAccessKeyId) reason="The ring at $1 refuses this computer's key: the backup was retired or taken over, or its key was revoked. Set it up again on the web page, or end it with: ~/$run remove" ;;
+    RequestTimeTooSkewed) reason="A clock is wrong. This computer has $(date -u '+%F %H:%M') UTC, and the ring $(sed -n 's/.*<ServerTime>\(.\{10\}\)T\(.....\).*/\1 \2/p' answer). Correct the wrong one." ;;
+    NoSuchBucket | NoSuchKey) reason="The ring at $1 no longer has this backup. See its web page." ;;
+    *)
+        opens "$host" 2>opened && return
+        reason="restic cannot open the backup at $1: $(grep -m 1 . opened || echo 'no answer')."
+        [ "$system" != mac ] || reason="$reason In System Settings, Privacy & Security, Local Network may have to allow it."
+        ;;
+    esac
+    cause=${cause:-$reason}
+    return 1
+}
+
 find_ring() {
-    cat host addresses boards 2>/dev/null | awk '!seen[$0]++' >candidates
-    while read -r host; do
-        address=$(request "$bucket/config" -K login -4 -o /dev/null -w '%{remote_ip}:%{remote_port}') || continue
-        ROUNDEL_HOST=$address ./restic --no-lock cat config </dev/null >/dev/null || continue
-        host=$address && echo "$host" >host
-        request 'rpc?jsonrpc&method=get_cluster_state' | grep -o '"addr":"[0-9.]*","port":[0-9]*' |
-            sed 's/"addr":"//; s/","port"//' >boards.new
-        [ ! -s boards.new ] || mv boards.new boards
-        return
-    done <candidates
-    echo 'NO BACKUP: the ring was not found, or it no longer has this backup or its key. See its web page.'
-    exit 1
+    cause=
+    for candidate in $(cat addresses boards host 2>/dev/null | awk '!seen[$0]++') ''; do
+        [ -z "$candidate" ] || ! probe "$candidate" || break
+    done
+    if [ -z "$candidate" ]; then
+        # A firewall may block curl and not restic.
+        host=$(head -n 1 addresses)
+        { [ -z "$cause" ] && opens "$host" 2>/dev/null; } || {
+            printf '%s\n' "${cause:-The ring was not found. Check that it is on, and that this computer is at home. If it has a new address, run: ~/$run address NEW-ADDRESS}" >cause
+            printf 'NO BACKUP: ' && cat cause
+            exit 1
+        }
+    fi
+    echo "$host" >host && rm -f stalled
+    request 'rpc?jsonrpc&method=get_cluster_state' | grep -o '"addr":"[0-9.]*","port":[0-9]*' |
+        sed 's/"addr":"//; s/","port"//' >boards.new
+    [ ! -s boards.new ] || mv boards.new boards
+}
+
+# set_address HOST[:PORT]
+set_address() {
+    address=${1#*://} cause=
+    address=${address%%/*}
+    case $address in '' | *[!A-Za-z0-9.:-]*) echo 'Give the address of the ring, for example: run address 192.168.1.20' && exit 2 ;; esac
+    probe "$address" || { [ "$address" = "${address%:*}" ] && address=$address:38400 && probe "$address"; } ||
+        { printf '%s Nothing was changed.\n' "${cause:-The ring was not found at $1.}" && exit 1; }
+    { echo "$address"; grep -vxF "$address" addresses || :; } >addresses.new
+    mv addresses.new addresses && echo "$host" >host
+    echo "The backup now looks for the ring at $address first."
+}
+
+# set_cron [MINUTE]: without a minute, it removes the job's line.
+set_cron() {
+    { crontab -l 2>/dev/null | grep -avF "$run" || :; [ $# = 0 ] || echo "$1 * * * * \"\$HOME/$run\""; } >crontab.txt
+    crontab - <crontab.txt
+}
+
+# Installs the schedule, and proves it: succeeds only if the scheduler then starts the job.
+schedule() {
+    rm -f started
+    if [ "$system" = mac ]; then
+        mkdir -p "${plist%/*}"
+        cat >"$plist" <<END
+<?xml version="1.0"?><plist version="1.0"><dict><key>Label</key><string>$job</string>
+<key>ProgramArguments</key><array><string>/bin/sh</string><string>-c</string><string>"\$HOME/$run"</string></array>
+<key>StartCalendarInterval</key><dict><key>Minute</key><integer>17</integer></dict></dict></plist>
+END
+        launchctl enable "gui/$(id -u)/$job"
+        launchctl print "gui/$(id -u)/$job" >/dev/null 2>&1 || launchctl bootstrap "gui/$(id -u)" "$plist"
+        launchctl kickstart "gui/$(id -u)/$job" && wait_for_start
+    elif systemctl --user show-environment >/dev/null 2>&1; then
+        mkdir -p "${unit%/*}"
+        printf '%s\n' '[Service]' Type=oneshot Nice=10 "ExecStart=/bin/sh \"%h/$run\"" >"$unit.service"
+        printf '%s\n' '[Timer]' OnCalendar=hourly '[Install]' WantedBy=timers.target >"$unit.timer"
+        loginctl --no-ask-password enable-linger || echo 'Backups run only while you are logged in.'
+        systemctl --user daemon-reload && systemctl --user enable --now "$job.timer" &&
+            systemctl --user start --no-block "$job.service" && wait_for_start
+    elif command -v crontab >/dev/null; then
+        echo 'Waiting up to a minute for cron ...'
+        set_cron '*' && wait_for_start && set_cron 17
+    fi </dev/null 9>&-
+    [ -e started ]
+}
+
+wait_for_start() {
+    for _ in $(seq $((patience_s * 3 / 2))); do [ -e started ] || sleep 1; done
+}
+
+unschedule() {
+    if [ -e "$plist" ]; then launchctl bootout "gui/$(id -u)/$job" || :; fi
+    if [ -e "$unit.timer" ]; then systemctl --user disable --now "$job.timer" || :; fi
+    if crontab -l 2>/dev/null | grep -qF "$run"; then set_cron; fi
+    rm -f "$plist" "$unit.timer" "$unit.service" started
+    echo "The daily backup is off. The ring keeps its files, and their password stays in $PWD/password"
+}
+
+# After three days without a good backup, tells the user once a day. The ring may be unable to.
+# shellcheck disable=SC2317,SC2329 # A trap calls it.
+notify() {
+    since_s=$(number good_s)
+    [ "$since_s" != 0 ] || since_s=$(number set_up_s)
+    days=$((($(date +%s) - since_s) / 86400))
+    if [ "${days#-}" -lt 3 ] || grep -qsx "$(date +%F)" notified; then return; fi
+    title="No good backup for $days days" text=$(cat cause)
+    [ "$days" -gt 0 ] || title='No good backup'
+    # cron does not know the user's session.
+    export DBUS_SESSION_BUS_ADDRESS="${DBUS_SESSION_BUS_ADDRESS:-unix:path=/run/user/$(id -u)/bus}"
+    if [ "$system" = mac ]; then
+        osascript -e 'on run argv' -e 'display notification (item 2 of argv) with title (item 1 of argv)' -e 'end run' "$title" "$text"
+    else
+        notify-send -a roundel -u critical "$title" "$text" ||
+            gdbus call -e -d org.freedesktop.Notifications -o /org/freedesktop/Notifications -m org.freedesktop.Notifications.Notify \
+                roundel 0 '' "$title" "$text" '[]' '{}' 0
+    fi >/dev/null 2>&1 && date +%F >notified
 }
 
 # finish STATE MESSAGE
 finish() {
-    printf '%s\n' "$2"
+    printf '%s\n' "$2" | tee cause
     {
-        printf '%s\n' "state=$1" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)"
+        printf '%s\n' "state=$1" job=2 "computer=$(uname -n)" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)"
         for name in good_s verified_s files bytes locked closed; do echo "$name=$(number $name)"; done
         echo "snapshot=$(grep -s . snapshot)"
         echo "links=$(grep -c . links)"
         sed 's/^/missing=/' missing
-        sed 's/^/folder=/' folders
+        sed 's/^/folder=/' chosen
     } | head -c 4000 >report
-    request "$bucket/roundel-report.txt" -K login -T report >/dev/null || { echo 'The ring did not take the report.'; rm -f last; }
+    signed roundel-report.txt report -X PUT -H 'Content-Type: text/plain' --data-binary @report >/dev/null ||
+        { echo 'The ring did not take the report.'; rm -f last; }
     [ "$1" = good ]
     exit
 }
@@ -91,11 +243,21 @@ check_hidden() {
     [ ! -e seen ] || LC_ALL=C sort -uo seen seen
 }
 
+# Prints the paths in `folders`, whichever editor has saved it.
+read_folders() {
+    LC_ALL=C sed "s/^$(printf '\357\273\277')//; s/$(printf '\r')\$//" folders | grep -a . | while IFS= read -r it; do
+        [ -d "$it" ] || it=$(printf '%s\n' "$it" | LC_ALL=C sed 's/^[[:space:]]*//; s/[[:space:]]*$//')
+        case $it in '') continue ;; /*) ;; \~ | \~/*) it=$HOME${it#?} ;; *) it=$HOME/$it ;; esac
+        printf '%s\n' "$it"
+    done | awk '!seen[$0]++'
+}
+
 # Writes the folders to back up to `found`, and those within them that cannot be opened to `denied`.
 list_folders() {
-    grep -a . folders | while IFS= read -r it; do
+    read_folders >chosen && : >missing
+    while IFS= read -r it; do
         (cd -P "$it" && has_file && pwd) || printf '%s\n' "$it" >>missing
-    done >roots
+    done <chosen >roots
     cp roots found && : >unplugged
     while IFS= read -r it; do follow_links "$it"; check_hidden "$it"; done <roots >links
     while IFS= read -r it; do
@@ -109,10 +271,10 @@ list_folders() {
 check() {
     for _ in 1 2; do
         # restic would ask for each missing pack for minutes.
-        ./restic check "$@" 2>&1 | sed '/^pack .*does not exist/q' >checked
+        restic check "$@" 2>&1 | sed '/^pack .*does not exist/q' >checked
         grep -q 'no errors were found' checked && return
         find_ring
-        ./restic --quiet unlock
+        restic --quiet unlock
     done
     tail -n 20 checked
     grep -qE '^pack .*does not exist|contains errors|LoadIndex returned|index is damaged' checked || finish failed 'The backup could not be checked.'
@@ -123,17 +285,16 @@ check() {
 # restic keeps using a pack with wrong bytes. Its name is its hash, which proves the damage. A copy stays here.
 # restic 0.17 saves the intact parts.
 set_damaged_packs_aside() {
-    ./restic check --read-data 2>&1 | grep -oE '(pack|want) [0-9a-f]{8}' | sed 's/.* /^/' >suspects
+    restic check --read-data 2>&1 | grep -oE '(pack|want) [0-9a-f]{8}' | sed 's/.* /^/' >suspects
     [ -s suspects ] || return 0
-    for id in $(./restic --quiet list packs | grep -f suspects); do
-        pack=$bucket/data/$(printf %.2s "$id")/$id
-        request "$pack" -K login -o pack || continue
-        hash=$(sha256sum pack 2>/dev/null || shasum -a 256 pack)
-        if [ "${hash%% *}" = "$id" ] || ./restic repair packs "$id" </dev/null 2>/dev/null; then continue; fi
+    for id in $(restic --quiet list packs | grep -f suspects); do
+        pack=data/$(printf %.2s "$id")/$id
+        signed "$pack" /dev/null -o pack || continue
+        if [ "$(sha256 <pack)" = "$id" ] || restic repair packs "$id" 2>/dev/null; then continue; fi
         [ "${accepts_loss:-}" ] || agrees 'restic 0.17 or later saves more of a damaged backup. This one may lose earlier backups. Go on with it?' ||
             finish damaged 'The backup is DAMAGED. Install a newer restic, and repair it again.'
         accepts_loss=yes
-        mv pack "damaged-$id" && request "$pack" -K login -X DELETE
+        mv pack "damaged-$id" && signed "$pack" /dev/null -X DELETE
     done
 }
 
@@ -147,13 +308,13 @@ is_damaged() {
 }
 
 rebuild_index() {
-    ./restic repair index "$@" 2>/dev/null || ./restic rebuild-index "$@"
+    restic repair index "$@" 2>/dev/null || restic rebuild-index "$@"
 }
 
 drop_damaged_snapshots() {
-    ./restic repair snapshots --forget 2>/dev/null && return
-    for id in $(./restic --quiet list snapshots); do
-        if ./restic --no-cache dump "$id" / 2>&1 >/dev/null | grep -q 'not found in repository'; then ./restic forget "$id"; fi
+    restic repair snapshots --forget 2>/dev/null && return
+    for id in $(restic --quiet list snapshots); do
+        if restic --no-cache dump "$id" / 2>&1 >/dev/null | grep -q 'not found in repository'; then restic forget "$id"; fi
     done
 }
 
@@ -163,7 +324,9 @@ summary() {
 }
 
 back_up() {
-    ./restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude .cache \
+    # Without this option, restic downloads every file that is only in the cloud.
+    if restic backup --help | grep -q exclude-cloud-files; then set -- --exclude-cloud-files "$@"; fi
+    restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude .cache \
         --exclude "$PWD/pack*" --exclude "$PWD/damaged-*" "$@" 2>errors |
         grep '"snapshot_id"' >summary || :
     grep -ac '"during":"archival"' errors >locked || :
@@ -185,7 +348,7 @@ verify() {
 
 # Prints the newest snapshot's id and size, as the lines of a report.
 describe_latest() {
-    ./restic --no-lock ls --json latest 2>/dev/null | awk '
+    restic --no-lock ls --json latest 2>/dev/null | awk '
         NR == 1 && match($0, /"id":"[0-9a-f]*/) { print "snapshot=" substr($0, RSTART + 6, RLENGTH - 6) }
         /"type":"file"/ { files++; if (match($0, /"size":[0-9]*/)) bytes += substr($0, RSTART + 7, RLENGTH - 7) }
         END { printf "files=%.0f\nbytes=%.0f\n", files, bytes }'
@@ -193,7 +356,7 @@ describe_latest() {
 
 # A job compares its first backup with the last good one of the job before it, which may have left no report.
 load_baseline() {
-    request "$bucket/roundel-report.txt" -K login -o earlier || describe_latest >earlier
+    signed roundel-report.txt /dev/null -o earlier || describe_latest >earlier
     for name in good_s snapshot bytes files; do sed -n "s/^$name=//p" earlier >$name; done
 }
 
@@ -202,26 +365,34 @@ judge() {
     touch denied.accepted
     if [ "$(comm -23 denied denied.accepted)" ] || [ "$(number locked)" -gt $(($(number locked.accepted) + locked_max)) ]; then
         agrees 'Leave out what cannot be read?' ||
-            finish incomplete 'The backup is INCOMPLETE. Make the folders and files above readable. On macOS, give Full Disk Access to /bin/sh.'
+            finish incomplete 'The backup is INCOMPLETE. Make the folders and files readable that Repair names. On macOS, give Full Disk Access to /bin/sh and /bin/bash.'
         cp denied denied.accepted && cp locked locked.accepted
     fi
     files=$(summary total_files_processed) bytes=$(summary total_bytes_processed)
+    [ "$files" != 0 ] || finish failed 'The backup holds NO FILES. Those that are only in the cloud are left out.'
     if [ $((files * 3)) -lt $(($(number files) * 2)) ] || [ $((bytes * 3)) -lt $(($(number bytes) * 2)) ]; then
         echo "The backup has SHRUNK from $(number files) files and $(number bytes) bytes to $files and $bytes."
-        agrees 'Did you remove them on purpose?' || finish shrunk 'All earlier backups are kept. On the web page choose Restore, or Repair if you removed the files on purpose.'
+        agrees 'Did you remove them on purpose?' || finish shrunk 'Files are MISSING. All earlier backups are kept. On the web page choose Restore, or Repair if you removed the files on purpose.'
     fi
     echo "$files" >files && echo "$bytes" >bytes
     summary snapshot_id >snapshot
     date +%s >good_s
 }
 
-bucket=${PWD##*/}
+case $mode in
+address) set_address "${2:-}"; exit ;;
+schedule) schedule || exit 1; exit ;;
+remove) unschedule; exit ;;
+scheduled) : >started && trap 'notify || :' EXIT ;;
+now | repair | restore) ;;
+*) sed -n 's/^#   //p' run && exit 2 ;;
+esac
 if [ "$mode" = restore ]; then
     find_ring
     target=$HOME/restored-$(date +%F-%H%M%S)
     # For a week, a restore that has failed is tried again. A repair may have replaced its snapshot.
     wanted=$(find retry -mtime -7 -exec cat {} \; 2>/dev/null | grep . || grep -s . snapshot || echo none)
-    id=$(./restic --no-lock snapshots --json | grep -oE '"(original|id)":"[0-9a-f]*' |
+    id=$(restic --no-lock snapshots --json | grep -oE '"(original|id)":"[0-9a-f]*' |
         awk -F'"' -v wanted="$wanted" 'index($4, wanted) == 1 { found = 1 } found && $2 == "id" { print $4; exit }' | grep .) ||
         { id=latest && echo 'The last good backup was not found, so you get the newest. It may LACK FILES.'; }
     mkdir "$target" && echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$target/CACHEDIR.TAG"
@@ -240,23 +411,27 @@ if [ "$mode" = restore ]; then
 fi
 # macOS has no flock command.
 exec 9>lock
-flock -n 9 2>/dev/null || perl -e 'open L, ">&=9"; exit !flock L, 6' 2>/dev/null || { echo 'A backup is running already.'; exit 1; }
+flock -n 9 2>/dev/null || perl -e 'open L, ">&=9"; exit !flock L, 6' 2>/dev/null || {
+    [ "$mode" = scheduled ] && exit
+    echo 'A backup is running already.' && exit 1
+}
 if [ "$mode" = scheduled ]; then
     grep -qsx "$(date +%F)" last && exit
     exec >log 2>&1
     : >result
-    trap 'echo $? >result' EXIT
+    trap 'echo $? >result; notify || :' EXIT
 fi
+[ "$mode" != repair ] || schedule || :
+echo "The last backup has not finished. See $PWD/log" >cause
 find_ring
 [ -e files ] || load_baseline
-: >missing
 list_folders
 if [ -s missing ]; then
     echo 'These folders are missing, empty or unreadable:' && cat missing
-    { [ -s roots ] && agrees 'Stop backing them up?'; } || finish missing 'NO BACKUP was made. Bring them back. If they have moved, choose Add a folder on the web page, and then Repair.'
-    grep -avxFf missing folders >folders.new && mv folders.new folders && : >missing
+    { [ -s roots ] && agrees 'Stop backing them up?'; } || finish missing 'NO BACKUP was made, because a folder is missing. Bring it back. If it has moved, choose Add a folder on the web page, and then Repair.'
+    grep -avxFf missing chosen >folders.new && mv folders.new folders && cp folders chosen && : >missing
 fi
-./restic --quiet unlock || :
+restic --quiet unlock || :
 if [ "$mode" = repair ] && is_damaged; then
     rebuild_index --read-all-packs
     set_damaged_packs_aside
@@ -265,13 +440,22 @@ if [ "$mode" = repair ] && is_damaged; then
 else
     back_up
 fi
+if [ -e stalled ]; then
+    echo 'The board stopped answering.'
+    find_ring
+    restic --quiet unlock || :
+    back_up
+fi
 verify || :
 [ ! -s summary ] || date +%F >last
 [ ! -e damaged ] || [ "$mode" != repair ] || finish damaged 'The backup is still DAMAGED. Repair it again, and give up the damaged files. If that fails, keep it and set up one with a new name.'
 [ ! -e damaged ] || finish damaged 'The backup is DAMAGED. Choose Repair on the web page.'
-[ -s summary ] || finish failed 'NO BACKUP was made, for the reason above.'
+[ -s summary ] || finish failed "NO BACKUP was made: $(grep -a . errors | tail -n 1 | grep -a . || echo 'restic did not finish. The next run continues.')"
 judge
 # Snapshots with other folders expire with the rest. The last ones of an earlier computer stay.
-./restic --quiet forget --group-by host --keep-within 7d --keep-weekly 5 --keep-monthly 12 --prune || echo 'Old backups were not removed.'
-[ -e result ] || finish unscheduled 'The backup was made, but NO DAILY BACKUP is set up. On Linux, install and start cron. Then set it up again on the web page.'
+restic --quiet forget --group-by host --keep-within 7d --keep-weekly 5 --keep-monthly 12 --prune || echo 'Old backups were not removed.'
+if [ "$mode" != scheduled ] && [ -z "$(find started -mtime -3 2>/dev/null)" ]; then
+    rm -f last
+    finish unscheduled 'The backup was made, but NO DAILY BACKUP runs. On Linux without systemd, install and start cron. Then choose Repair on the web page.'
+fi
 finish good "The backup is good: $files files."

@@ -25,32 +25,32 @@ function OpenRepository([string]$restic) {
     if ($LASTEXITCODE) { throw 'No backup was made, for the reason above. Each computer needs a block of its own from the page.' }
 }
 
-# The first run comes from the scheduler, which proves the schedule. A headless console opens no window.
-function Schedule([string]$name) {
-    $action = New-ScheduledTaskAction -Execute conhost.exe -Argument "--headless powershell.exe -NoProfile -NonInteractive -ExecutionPolicy Bypass -File `"$dir\run.ps1`""
-    $times = '08:00', '12:00', '16:00', '19:00', '22:00' | ForEach-Object { New-ScheduledTaskTrigger -Daily -At $_ }
-    $settings = New-ScheduledTaskSettingsSet -StartWhenAvailable -AllowStartIfOnBatteries -DontStopIfGoingOnBatteries
-    Register-ScheduledTask -TaskName $name -Action $action -Trigger $times -Settings $settings -Force -ErrorAction Stop >$null
-    Start-ScheduledTask -TaskName $name -ErrorAction Stop
-    foreach ($second in 1..90) { if ([IO.File]::Exists("$dir/result")) { return }; Start-Sleep 1 }
-    throw "NO DAILY BACKUP is set up: the task $name did not start. See its history in Task Scheduler."
-}
+# winget may leave the version in the program's name, which then changes with each upgrade.
+$findRestic = { @(Get-Command restic -CommandType Application -ErrorAction Ignore) + @(Get-Command "$env:LOCALAPPDATA/Microsoft/WinGet/Packages/restic.restic_*/restic*.exe", 'restic_*_windows_*.exe' -ErrorAction Ignore) | Select-Object -First 1 -ExpandProperty Source }
 
 try {
-    if (-not (Get-Command restic -ErrorAction Ignore)) { throw 'Install restic 0.13 or later, and paste this again.' }
+    if (-not (& $findRestic)) { throw 'Install restic 0.13 or later, and paste this again.' }
     if (-not (curl.exe --aws-sigv4 aws --version)) { throw 'Update Windows, or install curl 7.75 or later, and paste this again.' }
     # Explorer's "Copy as path" adds quotes, which no name on Windows can have.
     $chosen = [IO.Path]::GetFullPath([IO.Path]::Combine($HOME, $folder.Replace('"', '')))
-    if (-not [IO.Directory]::Exists($chosen) -or -not [IO.Directory]::GetFileSystemEntries($chosen)) {
+    # OneDrive moves folders such as Documents. The job backs up both places.
+    $places = @($chosen) + @('Desktop', 'MyDocuments', 'MyPictures', 'MyMusic', 'MyVideos' | ForEach-Object {
+            $old = Join-Path $HOME ($_ -replace '^My')
+            if ($chosen -match "^$([regex]::Escape($old))([/\\]|$)") { [Environment]::GetFolderPath($_) + $chosen.Substring($old.Length) } })
+    if (-not ($places | Where-Object { [IO.Directory]::Exists($_) -and [IO.Directory]::GetFileSystemEntries($_) })) {
         throw 'That folder is empty or cannot be opened. Choose Back up this computer again, and correct it.'
     }
     $dir = [IO.Directory]::CreateDirectory("$env:LOCALAPPDATA/roundel/backups/$bucket").FullName
     try { [IO.File]::Open("$dir/lock", 'OpenOrCreate', 'ReadWrite', 'None').Close() } catch { throw 'A backup is running. Paste this again when it has ended.' }
-    Save addresses $addresses.Split(' '); Save host $addresses.Split(' ')[0]; Save program (Get-Command restic).Source
+    Save addresses $addresses.Split(' '); Save program (& $findRestic)
+    # restic may not resolve a name that curl does.
+    $address = curl.exe -q -4ks --noproxy '*' -m 20 -o "$dir/answer" -w '%{remote_ip}:%{remote_port}' "https://$(@(Load addresses)[0])/healthz"
+    Save host $(if ("$address" -match '^\d') { $address } else { @(Load addresses)[0] })
     Save restic.new.ps1 @(
-        "`$env:AWS_ACCESS_KEY_ID, `$env:AWS_SECRET_ACCESS_KEY, `$bucket = '$access_key', '$secret_key', '$bucket'"
         '$address, $program = "host", "program" | ForEach-Object { [IO.File]::ReadAllText("$PSScriptRoot/$_").Trim() }'
-        'if (-not [IO.File]::Exists($program)) { $program = "restic" }'
+        "if (-not [IO.File]::Exists(`$program)) { `$program = & {$findRestic} }"
+        'if ("$args" -eq "--program") { return $program }'
+        "`$env:AWS_ACCESS_KEY_ID, `$env:AWS_SECRET_ACCESS_KEY, `$bucket = '$access_key', '$secret_key', '$bucket'"
         '$global:LASTEXITCODE = 1'
         '& $program --insecure-tls --repo "s3:https://${address}/$bucket" --password-file "$PSScriptRoot/password" @args'
         'Remove-Item env:AWS_ACCESS_KEY_ID, env:AWS_SECRET_ACCESS_KEY'
@@ -59,13 +59,18 @@ try {
     OpenRepository "$dir/restic.new.ps1"
     if ($folder -or -not (Load folders)) { Save folders (@(Load folders) + $chosen | Select-Object -Unique) }
     Save restic.ps1 (Load restic.new.ps1); Save run.ps1 $job
-    Save login "user = ${access_key}:$secret_key", 'aws-sigv4 = aws:amz:roundel:s3', 'header = x-amz-content-sha256:UNSIGNED-PAYLOAD'
+    Save login "user = ${access_key}:$secret_key", 'aws-sigv4 = aws:amz:roundel:s3'
+    Save set_up_s ([DateTimeOffset]::UtcNow.ToUnixTimeSeconds())
     Remove restic.new.ps1, last, result
     Remind
-    Schedule "roundel-backup-$bucket"
+    # The first run comes from the scheduler, which proves the schedule. The job changes the current folder.
+    Push-Location; & "$dir/run.ps1" schedule; Pop-Location
+    if ($LASTEXITCODE) { throw "NO DAILY BACKUP is set up: the task roundel-backup-$bucket did not start. See its history in Task Scheduler." }
     'The first backup is running. You may close this window.'
     while (-not [IO.FileInfo]::new("$dir/result").Length) { Start-Sleep 1 }
     Load log
     if ((Load result) -eq '0') { 'These folders are backed up, now and every day:'; Load found }
+    if (@(& "$dir/restic.ps1" backup --help) -match 'exclude-cloud-files') { 'Files that are only in OneDrive or another cloud are NOT backed up.' }
+    else { 'This restic downloads files that are only in OneDrive. restic 0.18 leaves them out: winget upgrade restic.restic' }
     Remind
 } catch { Write-Host -ForegroundColor Red $_ }

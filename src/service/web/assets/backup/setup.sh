@@ -4,7 +4,7 @@
 : "${system:?}" "${bucket:?}" "${folder?}" "${exists?}" "${access_key:?}" "${secret_key:?}" "${addresses:?}"
 set -eu
 umask 077
-directory=.config/roundel/backups/$bucket name=roundel-backup-$bucket
+directory=.config/roundel/backups/$bucket
 
 fail() {
     echo "$1"
@@ -32,41 +32,6 @@ open_repository() {
     mv typed password
 }
 
-# set_cron MINUTE
-set_cron() {
-    { crontab -l 2>/dev/null | grep -avF "$directory/run" || :; echo "$1 * * * * \"\$HOME/$directory/run\""; } >crontab.txt
-    crontab - <crontab.txt
-}
-
-wait_for_start() {
-    for _ in $(seq 90); do [ -e result ] || sleep 1; done
-}
-
-# The first run comes from the scheduler, which proves the schedule and its permissions.
-schedule() {
-    if [ "$system" = mac ]; then
-        mkdir -p ~/Library/LaunchAgents
-        cat >~/"Library/LaunchAgents/$name.plist" <<END
-<?xml version="1.0"?><plist version="1.0"><dict><key>Label</key><string>$name</string>
-<key>ProgramArguments</key><array><string>/bin/sh</string><string>-c</string><string>"\$HOME/$directory/run"</string></array>
-<key>StartCalendarInterval</key><dict><key>Minute</key><integer>17</integer></dict></dict></plist>
-END
-        launchctl print "gui/$(id -u)/$name" >/dev/null 2>&1 || launchctl bootstrap "gui/$(id -u)" ~/"Library/LaunchAgents/$name.plist"
-        launchctl kickstart "gui/$(id -u)/$name" && wait_for_start
-    elif systemctl --user show-environment >/dev/null 2>&1; then
-        units=${XDG_CONFIG_HOME:-$HOME/.config}/systemd/user
-        mkdir -p "$units"
-        printf '%s\n' '[Service]' Type=oneshot Nice=10 "ExecStart=/bin/sh \"%h/$directory/run\"" >"$units/$name.service"
-        printf '%s\n' '[Timer]' OnCalendar=hourly '[Install]' WantedBy=timers.target >"$units/$name.timer"
-        loginctl --no-ask-password enable-linger || echo 'Backups run only while you are logged in.'
-        systemctl --user daemon-reload && systemctl --user enable --now "$name.timer" &&
-            systemctl --user start --no-block "$name.service" && wait_for_start
-    elif command -v crontab >/dev/null; then
-        echo 'Waiting up to a minute for cron ...'
-        set_cron '*' && wait_for_start && set_cron 17
-    fi
-}
-
 cd
 restic --insecure-tls version || fail 'Install restic 0.13 or later, and paste this again.'
 curl --aws-sigv4 aws --version >/dev/null || fail 'Install curl 7.75 or later, and paste this again.'
@@ -79,7 +44,8 @@ cd "./$directory"
 (flock -n 9 || perl -e 'open L, ">&=9"; exit !flock L, 6') 9>lock 2>/dev/null || fail 'A backup is running. Paste this again when it has ended.'
 printf '%s\n' "${program%/*}" >path
 echo "$addresses" | tr ' ' '\n' >addresses
-head -n 1 addresses >host
+# restic may not resolve a name that curl does.
+{ curl -q -4ks --noproxy '*' -m 20 -o /dev/null -w '%{remote_ip}:%{remote_port}' "https://${addresses%% *}/healthz" | grep '^[0-9]' || head -n 1 addresses; } >host
 {
     printf '%s\n' '#!/bin/sh' "bucket='$bucket'" "export AWS_ACCESS_KEY_ID='$access_key' AWS_SECRET_ACCESS_KEY='$secret_key'"
     cat <<'END'
@@ -92,14 +58,24 @@ END
 job >run.new
 chmod +x restic.new run.new
 open_repository
-if [ -n "$folder" ] || [ ! -s folders ]; then grep -qsxF "$chosen" folders || printf '%s\n' "$chosen" >>folders; fi
-printf '%s\n' "user = $access_key:$secret_key" 'aws-sigv4 = aws:amz:roundel:s3' 'header = x-amz-content-sha256:UNSIGNED-PAYLOAD' >login
+if [ -n "$folder" ] || [ ! -s folders ]; then
+    # An editor may have left the last line without its newline.
+    { grep -as . folders || :; grep -qsxF "$chosen" folders || printf '%s\n' "$chosen"; } >folders.new
+    mv folders.new folders
+fi
+printf '%s\n' "user = $access_key:$secret_key" 'aws-sigv4 = aws:amz:roundel:s3' >login
+echo "$system" >system
+date +%s >set_up_s
 mv restic.new restic
 mv run.new run
 remind
 rm -f last result
-schedule || :
-if [ ! -e result ]; then
+if [ "$system" = mac ]; then
+    echo 'If macOS asks whether to allow access to the local network, allow it.'
+    restic backup --help | grep -q exclude-cloud-files || echo 'This restic downloads files that are only in iCloud. restic 0.19 leaves them out.'
+fi
+# The first run comes from the scheduler, which proves the schedule and its permissions.
+if ! ./run schedule; then
     ./run now || :
     remind
     fail 'NO DAILY BACKUP is set up: the scheduler did not start it. On Linux, install and start cron, and paste this again.'
@@ -108,5 +84,6 @@ echo 'The first backup is running. You may close this window.'
 until [ -s result ]; do sleep 1; done
 cat log
 if grep -qx 0 result; then echo 'These folders are backed up, now and every day:' && cat found; fi
+if restic backup --help | grep -q exclude-cloud-files; then echo 'Files that are only in the cloud are NOT backed up.'; fi
 remind
 grep -qx 0 result

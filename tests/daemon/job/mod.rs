@@ -1,0 +1,117 @@
+//! The backup job on a computer, against a real board, with the real restic and curl.
+//!
+//! Each test pastes the block as the web page builds it, and runs a function of `scenarios.sh`.
+//! The schedulers and the desktop are mocked. The Windows job runs under PowerShell 7.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use roundel_test_support::process::{Process, bound_command};
+use serde_json::json;
+
+use crate::ROUNDEL;
+use crate::keyed::keyed;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const BUCKET: &str = "laptop";
+const SCENARIO_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Builds the block like `blockOf` in `restic.js`. No value needs escaping.
+fn block(system: &str, values: &[(&str, &str)]) -> String {
+    let script = |name: &str| {
+        fs::read_to_string(format!("{ROOT}/src/service/web/assets/backup/{name}")).unwrap()
+    };
+    let pairs = values.iter();
+    if system == "windows" {
+        let options = String::from_iter(pairs.map(|(name, value)| format!("-{name} '{value}' ")));
+        let (setup, job) = (script("setup.ps1"), script("job.ps1"));
+        return format!("& {{\n{setup}}} {options}-job @'\n{job}'@\n").replace("\n\n", "\n");
+    }
+    let variables = String::from_iter(pairs.map(|(name, value)| format!("{name}='{value}'\n")));
+    let (setup, job) = (script("setup.sh"), script("job.sh"));
+    format!(
+        " sh <<'ROUNDEL'\n{{\nsystem='{system}'\n{variables}job() {{ cat <<'JOB'\n{job}JOB\n}}\n\
+         {setup}}} </dev/null\nROUNDEL\n"
+    )
+}
+
+/// Runs a scenario on a fresh board and computer. The ring's address is 127.0.0.2.
+fn run(system: &'static str, scenario: &'static str) {
+    keyed(move |board| {
+        let directory = tempfile::tempdir().unwrap();
+        let bucket = json!({"bucket": BUCKET});
+        board.call("_set_bucket", bucket).unwrap();
+        let request = json!({"name": BUCKET, "scope": "write", "bucket": BUCKET});
+        let key = board.call("_make_s3_key", request).unwrap();
+        let addresses = format!("127.0.0.2:{} {}", board.address.port(), board.address);
+        let values = [
+            ("bucket", BUCKET),
+            ("folder", "Documents"),
+            ("exists", ""),
+            ("access_key", key["access_key"].as_str().unwrap()),
+            ("secret_key", key["secret_key"].as_str().unwrap()),
+            ("addresses", &addresses),
+        ];
+        fs::write(directory.path().join("block"), block(system, &values)).unwrap();
+        // The PID namespace ends the jobs that the mocked schedulers have started.
+        let mut command = bound_command("unshare");
+        command.args(["-pf", "--mount-proc", "--kill-child", "sh"]);
+        command.arg(Path::new(ROOT).join("tests/daemon/job/scenarios.sh"));
+        command.args([system, scenario]).env("ROUNDEL", ROUNDEL);
+        command.env("ROUNDEL_NODE", board.address.to_string());
+        let mut process = Process::spawn(command.current_dir(directory.path()));
+        let status = process.wait_exit(SCENARIO_TIME_MAX);
+        assert!(status.success(), "{}{}", process.stdout(), process.log());
+    });
+}
+
+/// Declares each scenario as a test of the shell job, and as one of the Windows job.
+macro_rules! on_both {
+    ($($scenario:ident,)+) => {
+        $(#[test]
+        fn $scenario() {
+            run("linux", stringify!($scenario));
+        })+
+
+        mod windows {
+            $(#[test]
+            #[ignore = "a further variant: ./tests/run --long"]
+            fn $scenario() {
+                super::run("windows", stringify!($scenario));
+            })+
+        }
+    };
+}
+
+on_both! {
+    oldest_curl_reports_and_a_blocked_one_stops_no_backup,
+    third_day_without_a_backup_is_shown_with_its_cause,
+    repair_installs_and_proves_the_schedule,
+    stalled_run_continues_on_another_board,
+    owner_gives_the_job_a_new_address,
+    untidy_list_of_folders_means_the_same,
+    damaged_backup_is_repaired_and_restored,
+    cloud_files_are_left_out_where_restic_can,
+}
+
+#[test]
+fn job_of_an_earlier_release_still_reports() {
+    run("linux", "job_of_an_earlier_release_still_reports");
+}
+
+#[test]
+fn cron_is_repaired_and_removed() {
+    run("linux", "cron_is_repaired_and_removed");
+}
+
+#[test]
+fn launch_agent_is_repaired_and_removed() {
+    run("mac", "repair_installs_and_proves_the_schedule");
+}
+
+#[test]
+#[ignore = "a further variant: ./tests/run --long"]
+fn windows_job_follows_winget_and_onedrive() {
+    run("windows", "job_follows_winget_and_onedrive");
+}

@@ -1,0 +1,178 @@
+#!/bin/sh
+# usage: scenarios.sh SYSTEM SCENARIO, in a folder that has the file `block`. See mod.rs.
+# shellcheck disable=SC2016,SC2317,SC2329 # Mocks expand their variables later, and scenarios are called by name.
+set -eu
+system=$1 tests=${0%/*} port=${ROUNDEL_NODE#*:}
+# shellcheck source=tests/daemon/job/computer.sh
+. "$tests/computer.sh"
+trap '[ $? = 0 ] || tail -n 30 printed "$backup/log"' EXIT
+
+oldest_curl_reports_and_a_blocked_one_stops_no_backup() {
+    mock curl "exec python3 '$tests/old_curl.py' \"\$CURL\" \"\$@\""
+    mock curl.exe 'exec curl --tls-max 1.2 "$@"'
+    paste_block
+    reported state=good job=2 "computer=$(uname -n)" files=1 "folder=$HOME/Documents"
+    mock curl 'exit 7'
+    job now
+    has printed 'The backup is good'
+    has printed 'did not take the report'
+}
+
+# The job of the next day fails, and notifies only once.
+notice_is() {
+    rm -f home/notices "$backup/last" "$backup/notified"
+    job_fails
+    has home/notices "No good backup for 3 days.* $1"
+    job_fails
+    [ "$(grep -c . home/notices)" = 1 ]
+}
+
+third_day_without_a_backup_is_shown_with_its_cause() {
+    paste_block
+    set_patience 2
+    mock curl 'exit 7'
+    unplug 127.0.0.0/8
+    echo $(($(date +%s) - 71 * 3600)) >"$backup/good_s"
+    rm "$backup/last"
+    job_fails
+    [ ! -e home/notices ]
+    echo $(($(date +%s) - 73 * 3600)) >"$backup/good_s"
+    notice_is 'The ring was not found'
+    plug
+    mock curl 'exec faketime -f +1h "$CURL" "$@"'
+    notice_is 'A clock is wrong.* the ring 20[0-9-]* [0-9:]*\. '
+    rm bin/curl
+    key=$(sed -n 's/^user = \(.*\):.*/\1/p' "$backup/login")
+    curl -fso /dev/null -H 'Content-Type: application/json' "http://$ROUNDEL_NODE/rpc" \
+        -d '{"jsonrpc":"2.0","id":1,"method":"_remove_s3_key","params":{"access_key":"'"$key"'"}}'
+    notice_is "The ring at .* refuses this computer's key.* remove"
+}
+
+repair_installs_and_proves_the_schedule() {
+    paste_block
+    rm scheduled
+    job repair
+    [ -e scheduled ]
+    reported state=good
+    job remove
+    [ ! -e scheduled ] && [ -s "$backup/password" ] && [ -z "$(find home -name 'roundel-backup-*')" ] || return
+    job_fails now
+    reported state=unscheduled
+    job repair
+    reported state=good
+    touch broken
+    set_patience 10
+    job_fails repair
+    reported state=unscheduled
+}
+
+cron_is_repaired_and_removed() {
+    touch no-systemd
+    echo '@daily kept' >cron.txt
+    paste_block
+    echo '@daily kept' >cron.txt
+    job repair
+    has cron.txt '^17 .*laptop/run'
+    job remove
+    [ "$(cat cron.txt)" = '@daily kept' ]
+}
+
+stalled_run_continues_on_another_board() {
+    # The address stops answering when the second backup begins.
+    mock restic 'case $* in *backup\ --json*) if rm "$COMPUTER/stall"; then nft -f "$COMPUTER/rules"; fi 2>/dev/null ;; esac; exec "$RESTIC" "$@"'
+    paste_block
+    set_patience 8
+    unplug 127.0.0.2 && nft list table ip cable >rules && plug
+    touch stall
+    job now
+    has printed 'stopped answering'
+    has "$backup/host" 127.0.0.1
+    plug
+    job now
+    has "$backup/host" 127.0.0.2
+    # A restic that hangs although the board answers is ended too, and frees the lock.
+    mock restic 'case $* in *backup\ --json*) exec sleep 600 ;; esac; exec "$RESTIC" "$@"'
+    sed -i 's/^\(command_s_max=\|$commandSecondsMax = \)86400/\112/' "$backup"/run*
+    rm "$backup/last"
+    job_fails
+    reported state=failed
+}
+
+owner_gives_the_job_a_new_address() {
+    paste_block
+    echo 127.0.0.1:9 | tee "$backup/addresses" "$backup/boards" >"$backup/host"
+    job_fails address 127.0.0.1:10
+    has printed 'not found at 127.0.0.1:10. Nothing was changed'
+    job_fails address 'no address'
+    [ "$(cat "$backup/addresses")" = 127.0.0.1:9 ]
+    job address "https://127.0.0.3:$port/"
+    [ "$(xargs <"$backup/addresses")" = "127.0.0.3:$port 127.0.0.1:9" ]
+    job now
+    has "$backup/host" 127.0.0.3
+}
+
+untidy_list_of_folders_means_the_same() {
+    paste_block
+    mkdir 'home/My music' && echo la >'home/My music/song'
+    printf '\357\273\277%s \r\n\r\n \n~/Pictures' "$HOME/My music" >"$backup/folders"
+    job now
+    reported files=2 "folder=$HOME/My music" "folder=$HOME/Pictures"
+    paste_block
+    reported files=3 "folder=$HOME/Pictures" "folder=$HOME/Documents"
+}
+
+damaged_backup_is_repaired_and_restored() {
+    head -c 200000 /dev/urandom >home/Documents/letter
+    paste_block
+    # Only the letter's pack has a size of six digits.
+    s3 "$(s3 '?list-type=2&prefix=data' | sed 's/<Contents>/\n/g' | grep -E '<Size>[0-9]{6}<' | grep -o 'data/../[0-9a-f]*')" -X DELETE
+    job_fails now
+    reported state=damaged
+    echo y | job repair
+    reported state=good
+    job restore
+    cmp home/Documents/letter home/restored-*"$HOME/Documents/letter"
+}
+
+cloud_files_are_left_out_where_restic_can() {
+    mock restic 'case $* in *--help) echo --exclude-cloud-files; exit ;; esac
+        for it; do shift; if [ "$it" = --exclude-cloud-files ]; then touch ~/excluded; else set -- "$@" "$it"; fi; done
+        exec "$RESTIC" "$@"'
+    paste_block
+    has printed 'cloud are NOT backed up'
+    [ -e home/excluded ]
+}
+
+# An earlier job uploads its report without a hash, and lacks some files until the block is pasted again.
+job_of_an_earlier_release_still_reports() {
+    paste_block
+    printf 'state=good\nfiles=1\n' >earlier
+    s3 roundel-report.txt -T earlier
+    s3 roundel-report.txt | cmp earlier
+    echo 'header = x-amz-content-sha256:UNSIGNED-PAYLOAD' >>"$backup/login"
+    (cd "$backup" && rm system started set_up_s cause chosen)
+    paste_block
+    reported state=good job=2
+}
+
+job_follows_winget_and_onedrive() {
+    package=$LOCALAPPDATA/Microsoft/WinGet/Packages/restic.restic_Microsoft.Winget.Source_8wekyb3d8bbwe
+    mkdir -p "$package" home/OneDrive/Dokumente home/.config
+    ln -s "$RESTIC" "$package/restic_0.18.0_windows_amd64.exe"
+    mkdir programs
+    (IFS=: && for folder in $PATH; do cp -sn "$folder"/* programs 2>/dev/null || :; done)
+    mock pwsh "exec '$(command -v pwsh)' \"\$@\""
+    rm programs/restic
+    PATH=$PWD/bin:$PWD/programs
+    hash -r
+    echo 'XDG_DOCUMENTS_DIR="$HOME/OneDrive/Dokumente"' >home/.config/user-dirs.dirs
+    mv home/Documents/letter home/OneDrive/Dokumente
+    paste_block
+    reported state=good files=1
+    mv "$package"/restic_* "$package/restic_0.19.0_windows_amd64.exe"
+    echo old >home/Documents/leftover
+    job now
+    reported state=good files=2
+}
+
+"$2"
