@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 45] = [
+const PAGES: [(&str, &str); 46] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -46,6 +46,7 @@ const PAGES: [(&str, &str); 45] = [
     page!("command-line"),
     page!("configuration"),
     page!("getting-started"),
+    page!("backup-job"),
     page!("web-page"),
     page!("upnp"),
     page!("problems"),
