@@ -45,14 +45,21 @@ third_day_without_a_backup_is_shown_with_its_cause() {
     key=$(sed -n 's/^user = \(.*\):.*/\1/p' "$backup/login")
     curl -fso /dev/null -H 'Content-Type: application/json' "http://$ROUNDEL_NODE/rpc" \
         -d '{"jsonrpc":"2.0","id":1,"method":"_remove_s3_key","params":{"access_key":"'"$key"'"}}'
-    notice_is "The ring at .* refuses this computer's key.* remove"
+    notice_is "The ring at .* does not know this computer's key.* else's ring.* remove"
 }
 
 repair_installs_and_proves_the_schedule() {
     paste_block
+    # The computer was off for a week, and its schedule is intact.
+    week_ago=$(($(date +%s) - 7 * 86400))
+    echo $week_ago | tee "$backup/good_s" >"$backup/started" && touch -d "@$week_ago" "$backup/started" "$backup/cause"
+    job now
+    reported state=good
     rm scheduled
+    echo $week_ago >"$backup/good_s"
     job repair
     [ -e scheduled ]
+    [ ! -e home/notices ]
     reported state=good
     job remove
     [ ! -e scheduled ] && [ -s "$backup/password" ] && [ -z "$(find home -name 'roundel-backup-*')" ] || return
@@ -114,7 +121,7 @@ owner_gives_the_job_a_new_address() {
 untidy_list_of_folders_means_the_same() {
     paste_block
     mkdir 'home/My music' && echo la >'home/My music/song'
-    printf '\357\273\277%s \r\n\r\n \n~/Pictures' "$HOME/My music" >"$backup/folders"
+    printf '\357\273\277%s \r\n\r\n \n# Photos\n"$HOME/Pictures"\n~/Pictures' "$HOME/My music" >"$backup/folders"
     job now
     reported files=2 "folder=$HOME/My music" "folder=$HOME/Pictures"
     paste_block

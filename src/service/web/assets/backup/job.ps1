@@ -82,9 +82,9 @@ function Probe([string]$at) {
     if ($LASTEXITCODE -in 6, 7, 28) { return }
     if ("$address" -notmatch '^\d') { $address = $at }
     $reason = switch -Regex ("$(Load answer)") {
-        '<Code>InvalidAccessKeyId<' { "The ring at $at refuses this computer's key: the backup was retired or taken over, or its key was revoked. Set it up again on the web page, or end it with: $run remove" }
+        '<Code>InvalidAccessKeyId<' { "The ring at $at does not know this computer's key. Away from home, that may be somebody else's ring. At home, the backup was retired or taken over, or its key was revoked: set it up again or restore it on the web page, or end it with: $run remove" }
         '<Code>RequestTimeTooSkewed<' { "A clock is wrong. This computer has $([DateTime]::UtcNow.ToString('u').Substring(0, 16)) UTC, and the ring $($_ -replace '.*<ServerTime>(.{10})T(.{5}).*', '$1 $2'). Correct the wrong one." }
-        '<Code>NoSuch(Bucket|Key)<' { "The ring at $at no longer has this backup. See its web page." }
+        '<Code>NoSuch(Bucket|Key)<' { "The ring at $at no longer has this backup. Choose Back up this computer on its web page, and end this one with: $run remove" }
         default { if (Opens $address) { return $address }; "restic cannot open the backup at ${at}: $(($script:opened + 'no answer')[0])." }
     }
     if (-not $script:cause) { $script:cause = $reason }
@@ -172,8 +172,8 @@ function HasFile([string]$path) {
 
 # Returns the paths in folders, whichever editor has saved it.
 function ReadFolders {
-    Load folders | ForEach-Object { $_.Trim().Trim('"') } | Where-Object { $_ } |
-        ForEach-Object { [IO.Path]::Combine($HOME, ($_ -replace '^~([/\\]|$)')) } | Select-Object -Unique
+    Load folders | ForEach-Object { $_.Trim().Trim('"') } | Where-Object { $_ -match '^[^#]' } |
+        ForEach-Object { [IO.Path]::Combine($HOME, ($_ -replace '^(~|[$]HOME)([/\\]|$)')) } | Select-Object -Unique
 }
 
 # OneDrive moves folders such as Documents, and may leave the old one behind. Returns the path in the new one.
@@ -278,8 +278,11 @@ function DescribeLatest {
 }
 
 function BackUp {
-    if ($mode -eq 'repair') { Schedule }
     Save cause "The last backup has not finished. See $here\log"
+    # After days without a start, the computer may only have been off.
+    if ($mode -eq 'repair' -or ((Number started) -and $now - (Number started) -gt 259200)) { Schedule }
+    # A computer that has just woken up may have no network yet.
+    if ($mode -eq 'locked' -and -not (Probe (Load host))) { Start-Sleep $patience }
     FindRing
     # A job compares its first backup with the last good one of the job before it, which may have left no report.
     if (-not (Load files)) {
@@ -359,7 +362,7 @@ if ($mode -eq 'restore') {
         exit 1
     }
     "Your files are in $target"
-    if ($retry) { 'This is the backup that had failed. Files that you gave up are EMPTY OR INCOMPLETE in it, so overwrite none of yours.' }
+    if ($retry) { 'This is the backup that had failed. If you gave up files, they are EMPTY OR INCOMPLETE in it, so overwrite none of yours.' }
     Save retry
     'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
     if ((Load report) -match '^state=(incomplete|shrunk|damaged)$') {
@@ -370,8 +373,10 @@ if ($mode -eq 'restore') {
 # The scheduled run calls this script again, to log all output and the result.
 if ($mode -eq 'locked') { BackUp }
 try { $lock = [IO.File]::Open("$here/lock", 'OpenOrCreate', 'ReadWrite', 'None') } catch {
-    if (-not $mode) { Notify; exit 0 }
-    'A backup is running already.'; exit 1
+    if ($mode) { 'A backup is running already.'; exit 1 }
+    # A run that has begun today, such as a repair, may yet succeed.
+    if ([IO.File]::GetLastWriteTime("$here/cause") -lt (Get-Date).AddDays(-1)) { Notify }
+    exit 0
 }
 try {
     if ($mode) { BackUp }

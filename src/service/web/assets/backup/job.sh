@@ -81,9 +81,9 @@ probe() {
     host=$(signed config /dev/null --no-fail -4 -o answer -w '%{remote_ip}:%{remote_port}') || case $? in 6 | 7 | 28) return 1 ;; esac
     case $host in '' | :*) host=$1 ;; esac
     case $(LC_ALL=C sed -n 's/.*<Code>\([A-Za-z]*\)<.*/\1/p' answer) in
-    InvalidAccessKeyId) reason="The ring at $1 refuses this computer's key: the backup was retired or taken over, or its key was revoked. Set it up again on the web page, or end it with: ~/$run remove" ;;
+    InvalidAccessKeyId) reason="The ring at $1 does not know this computer's key. Away from home, that may be somebody else's ring. At home, the backup was retired or taken over, or its key was revoked: set it up again or restore it on the web page, or end it with: ~/$run remove" ;;
     RequestTimeTooSkewed) reason="A clock is wrong. This computer has $(date -u '+%F %H:%M') UTC, and the ring $(sed -n 's/.*<ServerTime>\(.\{10\}\)T\(.....\).*/\1 \2/p' answer). Correct the wrong one." ;;
-    NoSuchBucket | NoSuchKey) reason="The ring at $1 no longer has this backup. See its web page." ;;
+    NoSuchBucket | NoSuchKey) reason="The ring at $1 no longer has this backup. Choose Back up this computer on its web page, and end this one with: ~/$run remove" ;;
     *)
         opens "$host" 2>opened && return
         reason="restic cannot open the backup at $1: $(grep -m 1 . opened || echo 'no answer')."
@@ -246,8 +246,8 @@ check_hidden() {
 # Prints the paths in `folders`, whichever editor has saved it.
 read_folders() {
     LC_ALL=C sed "s/^$(printf '\357\273\277')//; s/$(printf '\r')\$//" folders | grep -a . | while IFS= read -r it; do
-        [ -d "$it" ] || it=$(printf '%s\n' "$it" | LC_ALL=C sed 's/^[[:space:]]*//; s/[[:space:]]*$//')
-        case $it in '') continue ;; /*) ;; \~ | \~/*) it=$HOME${it#?} ;; *) it=$HOME/$it ;; esac
+        [ -d "$it" ] || it=$(printf '%s\n' "$it" | LC_ALL=C sed 's/^[[:space:]"]*//; s/[[:space:]"]*$//; s/^[$]HOME/~/')
+        case $it in '' | '#'*) continue ;; /*) ;; \~ | \~/*) it=$HOME${it#?} ;; *) it=$HOME/$it ;; esac
         printf '%s\n' "$it"
     done | awk '!seen[$0]++'
 }
@@ -256,7 +256,7 @@ read_folders() {
 list_folders() {
     read_folders >chosen && : >missing
     while IFS= read -r it; do
-        (cd -P "$it" && has_file && pwd) || printf '%s\n' "$it" >>missing
+        (cd -P "$it" 2>/dev/null && has_file && pwd) || printf '%s\n' "$it" >>missing
     done <chosen >roots
     cp roots found && : >unplugged
     while IFS= read -r it; do follow_links "$it"; check_hidden "$it"; done <roots >links
@@ -383,7 +383,7 @@ case $mode in
 address) set_address "${2:-}"; exit ;;
 schedule) schedule || exit 1; exit ;;
 remove) unschedule; exit ;;
-scheduled) : >started && trap 'notify || :' EXIT ;;
+scheduled) : >started ;;
 now | repair | restore) ;;
 *) sed -n 's/^#   //p' run && exit 2 ;;
 esac
@@ -402,7 +402,7 @@ if [ "$mode" = restore ]; then
         exit 1
     fi
     echo "Your files are in $target"
-    if grep -qsxF "$wanted" retry; then echo 'This is the backup that had failed. Files that you gave up are EMPTY OR INCOMPLETE in it, so overwrite none of yours.'; fi
+    if grep -qsxF "$wanted" retry; then echo 'This is the backup that had failed. If you gave up files, they are EMPTY OR INCOMPLETE in it, so overwrite none of yours.'; fi
     rm -f retry
     echo 'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
     grep -qsxE 'state=(incomplete|shrunk|damaged)' report || exit 0
@@ -412,17 +412,22 @@ fi
 # macOS has no flock command.
 exec 9>lock
 flock -n 9 2>/dev/null || perl -e 'open L, ">&=9"; exit !flock L, 6' 2>/dev/null || {
-    [ "$mode" = scheduled ] && exit
-    echo 'A backup is running already.' && exit 1
+    [ "$mode" = scheduled ] || { echo 'A backup is running already.' && exit 1; }
+    # A run that has begun today, such as a repair, may yet succeed.
+    [ -z "$(find cause -mtime +0)" ] || notify || :
+    exit 0
 }
 if [ "$mode" = scheduled ]; then
-    grep -qsx "$(date +%F)" last && exit
+    if grep -qsx "$(date +%F)" last; then notify || :; exit 0; fi
     exec >log 2>&1
     : >result
     trap 'echo $? >result; notify || :' EXIT
 fi
-[ "$mode" != repair ] || schedule || :
 echo "The last backup has not finished. See $PWD/log" >cause
+# After days without a start, the computer may only have been off.
+if [ "$mode" = repair ] || [ "$(find started -mtime +2 2>/dev/null)" ]; then schedule || :; fi
+# A computer that has just woken up may have no network yet.
+[ "$mode" != scheduled ] || (find_ring >/dev/null) || sleep "$patience_s"
 find_ring
 [ -e files ] || load_baseline
 list_folders
