@@ -21,6 +21,8 @@ pub struct BoardStatus {
     pub router_misses: Option<u64>,
     /// The boards that are outside the ring, which may include this one.
     pub admission: Admission,
+    /// The boards that the ring has revoked.
+    pub revoked_count: usize,
     /// The board's own connection to the network.
     pub uplink: Uplink,
     /// The bytes of removed files that the online boards keep for a recovery.

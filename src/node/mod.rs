@@ -430,6 +430,8 @@ impl Node {
 
         let (service, targets) = (node.service.clone(), process.targets.clone());
         upkeeps.spawn(roundel_service::notify::run(service, ledger, targets));
+        let raised = node.handle.raised();
+        upkeeps.spawn(task::keep_backups(node.service.clone(), raised));
         upkeeps.spawn(task::keep_histories(
             node.service.clone(),
             node.handle.history(),

@@ -124,3 +124,10 @@ pub(super) async fn keep_histories(service: Service, mut history: watch::Receive
         Box::pin(roundel_service::keep_histories(service)).await;
     }
 }
+
+/// Runs the upkeep of backups, which a ring without files never wakes.
+pub(super) async fn keep_backups(service: Service, mut raised: watch::Receiver<bool>) {
+    if raised.wait_for(|has_files| *has_files).await.is_ok() {
+        Box::pin(roundel_service::backup::run(service)).await;
+    }
+}

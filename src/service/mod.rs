@@ -21,6 +21,7 @@
 //! | [`method`] | the table of JSON-RPC methods |
 //! | [`call`] | the typed entry: authorisation, request counter, audit log, triggers |
 //! | [`quota`] | limits on memory and work, for each source address and in total |
+//! | `backup` | the backups in the ring, and whether they can run |
 //! | `notify` | notifications of problems |
 //! | [`front`] | what a front end registers |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions |
@@ -51,6 +52,8 @@
 
 pub mod address;
 mod backend;
+#[doc(hidden)]
+pub mod backup;
 pub mod call;
 mod cause;
 #[doc(hidden)]
@@ -234,6 +237,7 @@ struct Shared {
     failover: Arc<failover::FailoverState>,
     erasure: erasure::ErasureState,
     files: file::FileState,
+    backups: backup::BackupState,
     notify: notify::NotifyState,
     health: Mutex<health::HealthState>,
     /// The id and name of this board as JSON, for scripts.
@@ -263,6 +267,7 @@ impl Service {
                 failover: Arc::new(failover::FailoverState::new(env.program.clone())),
                 erasure: Default::default(),
                 files: file::FileState::default(),
+                backups: Default::default(),
                 notify: Default::default(),
                 health: Mutex::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
@@ -369,6 +374,10 @@ impl Service {
 
     fn settings(&self) -> setting::Settings<'_> {
         setting::Settings(self)
+    }
+
+    fn backups(&self) -> backup::Backups<'_> {
+        backup::Backups::new(self, &self.shared.backups)
     }
 
     fn notifier(&self) -> notify::Notifier<'_> {

@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 46] = [
+const PAGES: [(&str, &str); 47] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -46,6 +46,7 @@ const PAGES: [(&str, &str); 46] = [
     page!("command-line"),
     page!("configuration"),
     page!("getting-started"),
+    page!("backups"),
     page!("backup-job"),
     page!("web-page"),
     page!("upnp"),

@@ -60,9 +60,19 @@ pub fn request(line: &str, body: Bytes) -> Request {
 
 /// Sends a request for a file or to etcd's gateway.
 pub async fn open(service: &Service, line: &str, body: Bytes) -> StreamAnswer {
-    let (head, length) = (request(line, Bytes::new()), Some(body.len() as u64));
-    let body = Box::new(Body(Some(body).filter(|it| !it.is_empty())));
-    let request = StreamRequest::new(head, Headers::default(), length, body, Arc::new(Loopback));
+    let body = Some(body).filter(|it| !it.is_empty());
+    send(service, request(line, Bytes::new()), Vec::new(), body).await
+}
+
+pub async fn send(
+    service: &Service,
+    head: Request,
+    fields: Vec<(String, String)>,
+    body: Option<Bytes>,
+) -> StreamAnswer {
+    let length = Some(body.as_ref().map_or(0, |it| it.len() as u64));
+    let body = Box::new(Body(body));
+    let request = StreamRequest::new(head, Headers(fields), length, body, Arc::new(Loopback));
     Box::pin(service.handle_stream(request)).await
 }
 

@@ -40,6 +40,7 @@ pub struct Board {
 struct Process {
     service: Service,
     program: watch::Sender<Arc<Program>>,
+    keys: watch::Sender<Arc<Keys>>,
     calls: BTreeMap<CallId, oneshot::Sender<Result<Reply, CallError>>>,
     tasks: Vec<TaskHandle>,
 }
@@ -127,6 +128,10 @@ impl World {
     fn deliver(&mut self) {
         for (&board, process) in &mut self.processes {
             let ring = &mut self.rings[board.ring];
+            let current = &ring.board(board.index).keys().keyring().current;
+            if process.keys.borrow().keyring.as_ref().map(|it| &it.current) != Some(current) {
+                process.keys.send_replace(board.keys(ring));
+            }
             let node = &mut ring.nodes[board.index];
             if !Arc::ptr_eq(&process.program.borrow(), &node.program) {
                 process.program.send_replace(node.program.clone());
@@ -231,22 +236,26 @@ impl Board {
         result
     }
 
+    fn keys(self, ring: &driver::World) -> Arc<Keys> {
+        let keys = ring.board(self.index).keys();
+        Arc::new(Keys {
+            access: Access::Keyed,
+            keyring: Some(keys.client_keyring()),
+            is_private: false,
+            generation: keys.generation(),
+        })
+    }
+
     pub fn start(self) {
         let program = watch::Sender::new(Arc::default());
-        let mut env = self.with_ring(|ring| {
+        let (mut env, keys) = self.with_ring(|ring| {
             ring.nodes[self.index].relayed = Some(Vec::new());
             ring.start(self.index);
-            let (node, keys) = (&ring.nodes[self.index], ring.board(self.index).keys());
-            let mut env = environment::environment(node.id, node.endpoint);
-            let keys = Keys {
-                access: Access::Keyed,
-                keyring: Some(keys.client_keyring()),
-                is_private: false,
-                generation: keys.generation(),
-            };
-            env.entrance.keys = watch::Sender::new(Arc::new(keys)).subscribe();
-            env
+            let node = &ring.nodes[self.index];
+            let env = environment::environment(node.id, node.endpoint);
+            (env, watch::Sender::new(self.keys(ring)))
         });
+        env.entrance.keys = keys.subscribe();
         env.entrance.now = Arc::new(move || self.with_ring(|it| it.clock_of(self.index)));
         (env.program, env.seed) = (program.subscribe(), with(|it| it.rng.random()));
         (env.devices, env.installer) = (Arc::new(self), Arc::new(self));
@@ -258,12 +267,14 @@ impl Board {
                 roundel_node::front_ends(),
             ),
             program,
+            keys,
             calls: BTreeMap::new(),
             tasks: Vec::new(),
         };
         with(|it| it.processes.insert(self, process));
         drop(self.spawn(async move |service| line::supervise(self, service).await));
         drop(self.spawn(async move |it| notify::run(it, self, Default::default()).await));
+        drop(self.spawn(roundel_service::backup::run));
     }
 
     pub fn kill(self) {

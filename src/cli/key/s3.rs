@@ -55,6 +55,10 @@ pub(super) struct Args {
     /// Remove an S3 key.
     #[arg(long, value_name = "ACCESS_KEY", conflicts_with_all = ["bucket", "scope", "name"])]
     remove: Option<String>,
+    /// Keep an S3 key that is older than a revocation, and stop reporting it.
+    #[arg(long, value_name = "ACCESS_KEY",
+        conflicts_with_all = ["bucket", "scope", "name", "restore", "list", "remove"])]
+    keep: Option<String>,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -74,17 +78,44 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     if args.list {
         return list(&mut client, args.client.json, out).await;
     }
-    let Some(access_key) = &args.remove else {
-        return create(&mut client, args, out).await;
+    let (access_key, method, verb) = match (&args.remove, &args.keep) {
+        (Some(access_key), _) => (access_key, "_remove_s3_key", "removed"),
+        (_, Some(access_key)) => (access_key, "_keep_credential", "kept"),
+        _ => return create(&mut client, args, out).await,
+    };
+    let stopped = match args.remove {
+        Some(_) => backups_of(&mut client, access_key).await,
+        None => Vec::new(),
     };
     let params = json!({"access_key": access_key});
-    let result = client.call("_remove_s3_key", &params).await;
+    let result = client.call(method, &params).await;
     let result = result.map_err(failure_of)?;
     match args.client.json {
         true => writeln!(out, "{}", result.get())?,
-        false => note(&format!("removed the S3 key {}", escaped(access_key))),
+        false => note(&format!("{verb} the S3 key {}", escaped(access_key))),
+    }
+    for bucket in stopped {
+        note(&format!(
+            "the backup of {bucket} used this key; unless it has another, set it up again or \
+             retire it under Backups on the web page"
+        ));
     }
     Ok(())
+}
+
+/// Returns the buckets whose backup needs a key. An earlier release does not know them.
+async fn backups_of(client: &mut Client, access_key: &str) -> Vec<String> {
+    let result = client.call_as("_get_backups", &json!({})).await;
+    let result: Value = result.unwrap_or_default();
+    let needs_key = |backup: &&Value| {
+        let mut keys = backup["keys"].as_array().into_iter().flatten();
+        keys.any(|it| it["access_key"] == access_key && it["in_use"] == true)
+    };
+    let backups = result["backups"].as_array().into_iter().flatten();
+    let buckets = backups
+        .filter(needs_key)
+        .filter_map(|it| it["bucket"].as_str());
+    buckets.map(escaped).collect()
 }
 
 async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
@@ -213,6 +244,14 @@ async fn list(client: &mut Client, json: bool, out: &mut Out) -> Result<(), Fail
     let comment = if out.is_terminal { "" } else { "# " };
     for line in table(&rows, out.paint).lines() {
         writeln!(out, "{comment}{line}")?;
+    }
+    let keys = result["keys"].as_array().into_iter().flatten();
+    for key in keys.filter(|it| it["exposed"] == true) {
+        let id = escaped(key["access_key"].as_str().unwrap_or_default());
+        writeln!(
+            out,
+            "{comment}{id} is older than a revocation; replace it, or keep it with --keep {id}"
+        )?;
     }
     Ok(())
 }

@@ -72,6 +72,13 @@ enum Verb {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Keep a target that is older than a revocation, and stop reporting it.
+    Keep {
+        /// The target's name.
+        name: String,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Report a bucket that has not been written for some time.
     Expect {
         /// The bucket.
@@ -85,6 +92,18 @@ enum Verb {
     },
 }
 
+impl Verb {
+    fn client(&self) -> &ClientArgs {
+        let (Verb::Add { client, .. }
+        | Verb::List(client)
+        | Verb::Test { client, .. }
+        | Verb::Remove { client, .. }
+        | Verb::Keep { client, .. }
+        | Verb::Expect { client, .. }) = self;
+        client
+    }
+}
+
 fn parse_interval(text: &str) -> Result<u64, String> {
     match text {
         "never" => Ok(0),
@@ -95,19 +114,7 @@ fn parse_interval(text: &str) -> Result<u64, String> {
 
 /// Runs the subcommand.
 pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failure> {
-    let (Verb::Add {
-        client: options, ..
-    }
-    | Verb::List(options)
-    | Verb::Test {
-        client: options, ..
-    }
-    | Verb::Remove {
-        client: options, ..
-    }
-    | Verb::Expect {
-        client: options, ..
-    }) = &verb;
+    let options = verb.client();
     let client = &mut target::connect(options)
         .await?
         .with_answer_time_max(ANSWER_TIME_MAX);
@@ -147,6 +154,10 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
         Verb::Remove { name, .. } => {
             let removed = call(client, "_remove_notification", json!([name])).await?;
             (format!("removed {}\n", escaped(name)), removed)
+        }
+        Verb::Keep { name, .. } => {
+            let kept = call(client, "_keep_credential", json!({"target": name})).await?;
+            (format!("kept {}\n", escaped(name)), kept)
         }
         Verb::Expect {
             bucket, every_s, ..
@@ -228,6 +239,15 @@ fn describe(all: &Value, out: &Out) -> String {
     match lines.len() {
         1 => note(&format!("there are no targets; {ADD_ONE}")),
         _ => text = table(&lines, out.paint).trim_end().to_owned() + "\n",
+    }
+    for target in rows(&all["targets"])
+        .iter()
+        .filter(|it| it["exposed"] == true)
+    {
+        let name = text_of(&target["name"]);
+        text += &format!(
+            "{name} is older than a revocation; replace it, or run `roundel notify keep {name}`\n"
+        );
     }
     for bucket in rows(&all["buckets"]) {
         text += &expectation(

@@ -1,5 +1,7 @@
 //! `roundel status`: a summary of the board and its data for the owner.
 
+mod backup;
+
 use std::io::Write;
 
 use serde::Deserialize;
@@ -38,9 +40,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     let raw_files = state::fetch(&mut client).await;
     let files = FileState::parse(raw_files.as_deref());
+    let backups = fetch_backups(&mut client, &files).await;
     if args.client.json {
         let (node, cluster, stats) = (&results[0], &results[1], &results[2]);
-        let files = state::json_member(raw_files.as_deref());
+        let mut files = state::json_member(raw_files.as_deref());
+        files.extend(backups.map(|it| format!(",\"backups\":{it}")));
         let all = format!(
             "{{\"node\":{},\"cluster_state\":{},\"stats\":{}{files}}}",
             node.get(),
@@ -71,6 +75,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         || crate::client::shape::is_waiting_to_join(&results[0]);
     evidence.is_excluded = crate::client::shape::is_excluded(&results[0]);
     evidence.kept = data.iter().flat_map(DataState::kept).collect();
+    evidence.backups = Vec::deserialize(backups.unwrap_or_default()).unwrap_or_default();
     evidence.verified = data.as_ref().map(DataState::verified);
     let mut lines = status_lines(&node, &cluster, &stats, &files, &evidence, out.paint);
     if let Some(image) = lines.iter().position(|line| line.starts_with("Image ")) {
@@ -90,13 +95,29 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         };
         writeln!(out, "{}", wrapped(&line, width))?;
     }
-    // A board that does not know this method has no join code.
-    let keys = client.call("get_key_state", &serde_json::json!({})).await;
-    let keys = keys.ok().and_then(|it| serde_json::from_str(it.get()).ok());
-    if let Some(KeyState { code: Some(code) }) = keys {
+    if let Some(code) = join_code(&mut client).await {
         writeln!(out, "{:<15} {}", "Join code", code.describe())?;
     }
     Ok(())
+}
+
+/// A board that does not know the method has no join code.
+async fn join_code(client: &mut super::client::rpc::Client) -> Option<JoinCodeState> {
+    let keys = client.call("get_key_state", &serde_json::json!({})).await;
+    serde_json::from_str::<KeyState>(keys.ok()?.get())
+        .ok()?
+        .code
+}
+
+/// Returns the backups, if there are any. Only an administrator may list them.
+async fn fetch_backups(
+    client: &mut super::client::rpc::Client,
+    files: &FileState,
+) -> Option<serde_json::Value> {
+    files.has_files().then_some(())?;
+    let result = client.call_as("_get_backups", &serde_json::json!({})).await;
+    let mut result: serde_json::Value = result.ok()?;
+    Some(result.get_mut("backups")?.take()).filter(|it| it.get(0).is_some())
 }
 
 /// Describes the age of the SD card's software. An older release does not know it.
@@ -160,6 +181,8 @@ struct Evidence {
     verified: Option<String>,
     #[serde(skip)]
     kept: Vec<String>,
+    #[serde(skip)]
+    backups: Vec<backup::Backup>,
     #[serde(skip)]
     alerts: Vec<Alert>,
     /// The board lists the problems of files itself, so their figures are shown without a verdict.
@@ -243,6 +266,12 @@ fn status_lines(
     ));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
     lines.extend(file_lines(state, files, evidence, paint));
+    let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    lines.extend(backup::lines(
+        &evidence.backups,
+        since_1970.as_millis() as u64,
+        paint,
+    ));
     lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
     lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
     lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));

@@ -41,6 +41,7 @@ use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::rng::RngExt;
 use roundel_service::Service;
 use roundel_service::front::{FrontEnd, StreamRoute};
+use roundel_service::health::problem::Refusal;
 use roundel_service::stream::{StreamAnswer, StreamRequest};
 use roundel_wire::conditional::format_date;
 
@@ -120,7 +121,12 @@ async fn admit(
     // A guessed clock is behind, so a link that has expired by it has expired for certain.
     let guess_ms = authorization.expires_s.map_or(0, |_| service.now().wall.0);
     let time_ms = *time_ms.get_or_insert(authorization.time_ms.max(guess_ms));
-    access::check_date(&authorization, time_ms)?;
+    access::check_date(&authorization, time_ms).inspect_err(|_| {
+        // Whoever has a link does not have its key.
+        if !*is_presigned {
+            service.note_key_outcome(&authorization.access_key, Some(Refusal::WrongClock));
+        }
+    })?;
     service.note_s3_use(&authorization.access_key);
     if is_secret {
         request.account.set_credential(&authorization.access_key);

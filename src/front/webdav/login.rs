@@ -6,6 +6,7 @@ use roundel_base::sync::lock;
 use roundel_security::hmac;
 use roundel_service::Service;
 use roundel_service::call::Denial;
+use roundel_service::health::problem::Refusal;
 use roundel_service::http::proxy;
 use roundel_service::stream::{StreamAnswer, StreamRequest};
 
@@ -31,8 +32,6 @@ pub(super) fn log_in(
     let (client, head) = (request.head.from.ip().to_canonical(), &request.head);
     if header.is_none() && !needs_key && service.check_address(request).is_ok() {
         return Ok(None);
-    } else if service.is_private() && !request.is_confidential() {
-        return Err(text(403, &Denial::NeedsTls.to_string()));
     } else if let Some(reason) = service.failover_state().why_keys_are_unknown() {
         return Err(text(503, reason));
     }
@@ -43,9 +42,6 @@ pub(super) fn log_in(
     let nonces = &service.front_ends().get::<WebDavFrontEnd>().nonces;
     let place = |url| Place::parse(url).map(|(_, place)| place);
     let verdict = match (&credentials, key) {
-        (Some(Credentials::Basic(..)), _) if !request.is_confidential() => {
-            return Err(text(403, EXPOSED));
-        }
         (Some(Credentials::Basic(_, password)), Some(key))
             if hmac::equal(password.as_bytes(), key.secret.as_bytes()) =>
         {
@@ -58,31 +54,44 @@ pub(super) fn log_in(
         }
         _ => Verdict::Wrong,
     };
+    // The key is checked first, so that the owner learns which program is refused.
+    let needs_tls = service.is_private() && !request.is_confidential();
+    let is_basic = matches!(credentials, Some(Credentials::Basic(..)));
+    let is_exposed = is_basic && !request.is_confidential();
+    if is_exposed || (needs_tls && verdict == Verdict::Valid) {
+        let (refusal, reason) = match is_exposed {
+            true => (Refusal::PlainPassword, EXPOSED.to_owned()),
+            false => (Refusal::PrivateRing, Denial::NeedsTls.to_string()),
+        };
+        if let Some(credentials) = credentials.filter(|_| verdict == Verdict::Valid) {
+            service.note_key_outcome(credentials.user(), Some(refusal));
+        }
+        return Err(text(403, &reason));
+    }
     if let Some(credentials) = credentials.filter(|_| verdict == Verdict::Valid) {
         service.note_s3_use(credentials.user());
+        service.note_key_outcome(credentials.user(), None);
         request.account.set_credential(credentials.user());
         return Ok(Some(credentials.user().to_owned()));
     }
-    let challenge = if head.secure {
-        format!("Basic realm=\"{REALM}\", charset=\"UTF-8\"")
-    } else {
-        let random = service.rng().random();
-        let nonce = lock(nonces).issue(client, random);
-        let stale = if verdict == Verdict::Stale {
-            ", stale=true"
-        } else {
-            ""
-        };
-        format!("Digest realm=\"{REALM}\", qop=\"auth\", algorithm=MD5, nonce=\"{nonce}\"{stale}")
+    let reason = match needs_tls {
+        true => Denial::NeedsTls.to_string(),
+        false if header.is_none() && proxy::is_forwarded(client) => proxy::NEEDS_CREDENTIALS.into(),
+        false => LOG_IN.into(),
     };
-    let is_outsider = header.is_none() && proxy::is_forwarded(client);
-    Err(text(
-        401,
-        if is_outsider {
-            proxy::NEEDS_CREDENTIALS
-        } else {
-            LOG_IN
-        },
-    )
-    .with("www-authenticate", challenge))
+    Err(text(401, &reason).with("www-authenticate", challenge(service, request, verdict)))
+}
+
+fn challenge(service: &Service, request: &StreamRequest, verdict: Verdict) -> String {
+    if request.head.secure {
+        return format!("Basic realm=\"{REALM}\", charset=\"UTF-8\"");
+    }
+    let nonces = &service.front_ends().get::<WebDavFrontEnd>().nonces;
+    let random = service.rng().random();
+    let nonce = lock(nonces).issue(request.head.from.ip().to_canonical(), random);
+    let stale = match verdict {
+        Verdict::Stale => ", stale=true",
+        _ => "",
+    };
+    format!("Digest realm=\"{REALM}\", qop=\"auth\", algorithm=MD5, nonce=\"{nonce}\"{stale}")
 }

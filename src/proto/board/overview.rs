@@ -83,6 +83,7 @@ impl Board {
             pair: self.cx.pair.state,
             router_misses: self.pair.router_misses(&self.cx),
             admission: self.admission_status(),
+            revoked_count: self.keys.revoked().count(),
             uplink: self.uplink.status(self.cx.now.time),
             kept_bytes: self.integrity.kept_bytes(&self.cx),
             has_broken_repository: self.integrity.has_broken_repository(),

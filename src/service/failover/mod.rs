@@ -25,7 +25,7 @@ use tokio::sync::{Notify, watch};
 
 use roundel_base::call::{Call, CallError, Overview, Reply};
 use roundel_base::owner::Credential;
-use roundel_base::program::{Author, Authority, Program};
+use roundel_base::program::Program;
 use roundel_base::sync::lock;
 use roundel_base::version::Version;
 use roundel_proto::ssdp::link::Prefix;
@@ -237,17 +237,7 @@ impl<'a> Failover<'a> {
 
     /// Stores or removes a setting in the board's own name.
     pub(crate) async fn store<T: Setting>(&self, value: Option<T>) -> Result<(), CallError> {
-        let author = Author {
-            by: Authority::Key,
-            key: self
-                .service
-                .keys()
-                .keyring
-                .as_ref()
-                .map_or([0; 8], |it| it.current.kid().0),
-            board: self.service.env().id,
-        };
-        self.service.settings().replace(value, author).await
+        self.service.settings().replace(value).await
     }
 
     /// Gives `roundel.local` the ring's certificate at the first claim. In a ring that was claimed

@@ -21,6 +21,7 @@ use roundel_wire::form;
 
 use crate::Service;
 use crate::call::Denial;
+use crate::health::problem::Refusal;
 use crate::principal::{TokenLifetime, is_forwarded, is_proxy_field};
 use crate::setting::ProxyTrust;
 use crate::stream::StreamRequest;
@@ -94,6 +95,7 @@ impl Service {
         let key = self.s3_key(access_key);
         let key = key.ok_or("this S3 key was removed; create another with `roundel key s3`")?;
         let privacy = self.check_privacy(Caller::Token(key.scope), request.is_confidential());
+        self.note_key_outcome(access_key, privacy.is_err().then_some(Refusal::PrivateRing));
         privacy.map_err(|denial| denial.to_string())?;
         let (service, id) = (self.clone(), access_key.to_owned());
         request
@@ -106,7 +108,15 @@ impl Service {
             _ if key.scope < needed => {
                 Err("this S3 key may only read; create another with `roundel key s3`".into())
             }
-            _ => Ok(()),
+            own => {
+                // A program with a key for this bucket alone may have nothing new to write.
+                let is_writer =
+                    needed >= Scope::Write || (own.is_some() && key.scope >= Scope::Write);
+                if let Some(bucket) = bucket.filter(|_| is_writer) {
+                    self.backups().note_writer(access_key, bucket);
+                }
+                Ok(())
+            }
         }
     }
 

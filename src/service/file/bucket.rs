@@ -53,6 +53,7 @@ impl Service {
         }
         self.objects().delete_bucket(bucket).await?;
         self.notifier().judge_again(bucket.as_str());
+        self.backups().read_again(bucket);
         Ok(())
     }
 

@@ -150,7 +150,7 @@ impl Service {
         }
     }
 
-    fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {
+    pub(crate) fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {
         self.site_links()?.copied_site(bucket)
     }
 

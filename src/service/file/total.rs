@@ -12,10 +12,10 @@ pub(crate) const JOB_REPORT: &str = "roundel-report.txt";
 const SKEW_MS_MAX: u64 = 3_600_000;
 
 /// The sums of the pages that were listed so far.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Total {
-    pub(super) files: u64,
-    pub(super) bytes: u64,
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
     /// The time at which the newest file was stored. Parts of backups do not count.
     pub(crate) written_ms: Option<u64>,
     /// The key after which the next page begins.

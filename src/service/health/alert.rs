@@ -54,6 +54,9 @@ pub enum AlertKind {
     BackupOverdue,
     /// A computer's job has reported that its backup is not good.
     BackupFailed,
+    /// The ring does not have the key of a backup.
+    BackupStopped,
+    SheetMissing,
     StrongKeys,
     NearLimit,
     Script,
@@ -63,6 +66,9 @@ pub enum AlertKind {
     CertificateExpires,
     TokenExpires,
     TokenRefused,
+    KeyRefused,
+    /// An S3 key or a target is older than a revocation.
+    SecretExposed,
 }
 
 /// The urgency of an alert. The verdict of a ring is that of its most urgent one.
@@ -115,7 +121,12 @@ pub enum Action {
     ShowRenamed,
     UndoChanges,
     RepairBackup,
+    /// Set a backup up again, or retire it.
+    RenewBackup,
+    PrintSheet,
     ReplaceToken,
+    ReplaceKeys,
+    ReplaceTarget,
     ShowAccess,
     ShowAutomations,
     ShowSettings,
@@ -222,6 +233,9 @@ impl Alert {
             AlertKind::FilesRenamed => "Some files are kept under another name",
             AlertKind::BackupOverdue => "A backup is overdue",
             AlertKind::BackupFailed => "A backup has a problem",
+            AlertKind::BackupStopped => "A backup has stopped",
+            AlertKind::SheetMissing => "A backup has no recovery sheet",
+            AlertKind::KeyRefused => "A program that has an S3 key is refused",
             AlertKind::Site => "The copy of a bucket at another site has a problem",
             AlertKind::TargetFails => "Notifications fail",
             AlertKind::TokenExpires => "A token that is in use expires",

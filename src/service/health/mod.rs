@@ -16,6 +16,7 @@
 //! | `system` | finds the problems of settings, images and hardware |
 //! | `network`, `clock` | find an unstable board, a silent router, and a missing time |
 //! | `room`, `replica` | decide when room is low; find the problems that follow |
+//! | `s3_key` | finds the S3 keys that programs try in vain |
 //! | `purchase` | which disks to buy, and what they gain |
 //! | `survey` | asks the other boards for their room, and for what only they know |
 //! | `unplug` | whether the data is replicated, and a board may be unplugged |
@@ -35,6 +36,7 @@ mod replica;
 mod report;
 mod room;
 mod rules;
+mod s3_key;
 mod survey;
 mod system;
 mod unplug;
@@ -81,6 +83,7 @@ pub(crate) struct HealthState {
     surveyed: Option<(Time, Vec<bool>)>,
     /// The ids of the named tokens that clients have used, and whether each was refused.
     token_uses: BTreeMap<String, bool>,
+    key_uses: s3_key::Uses,
     /// Some board has refused a credential for lack of the time.
     has_missed_time: bool,
     is_update_dismissed: bool,
@@ -167,6 +170,7 @@ impl<'a> Health<'a> {
         self.state()
             .arrivals
             .note(self.service.now().time, overview);
+        self.service.backups().note_members(overview);
     }
 
     fn state(&self) -> MutexGuard<'_, HealthState> {
@@ -211,6 +215,8 @@ impl<'a> Health<'a> {
         for front_end in service.front_ends().iter() {
             front_end.add_problems(service, &mut report);
         }
+        service.program_alerts().add_s3_keys(&mut report);
+        service.backups().add_problems(&mut report);
         service.notifier().add_problems(&mut report);
         service.histories().add_problems(&mut report);
         for (slot, remark) in Remark::all(&service.env().program.borrow()) {

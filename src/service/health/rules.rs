@@ -2,8 +2,8 @@
 //! cause.
 
 use super::problem::{
-    Backup, Data, Disk, Fullness, Membership, Network, Outage, Problem as P, Release, Room, Strong,
-    System,
+    Access, Backup, Data, Disk, Fullness, Membership, Network, Outage, Problem as P, Release, Room,
+    Strong, System,
 };
 use Relation::{Causes, Covers, Hides};
 
@@ -85,6 +85,13 @@ const RULES: &[Rule] = &[
             (P::Room(_), P::Disk(Disk::FullForFiles { .. }))
         )
     }),
+    // A job without a key cannot repair anything.
+    (Hides, |it, other| match (it, other) {
+        (P::Backup(Backup::Stopped { bucket }), P::Backup(other)) => {
+            other.failing_bucket() == Some(bucket)
+        }
+        _ => false,
+    }),
     (Covers, |it, other| {
         let follows = matches!(
             other,
@@ -118,15 +125,13 @@ const RULES: &[Rule] = &[
     (
         Causes("Solve this first, because it can stop backups"),
         |it, other| {
-            stops_backups(it)
-                && matches!(
-                    other,
-                    P::Backup(
-                        Backup::Overdue { .. }
-                            | Backup::Failed { .. }
-                            | Backup::FailedEarlier { .. }
-                    )
-                )
+            let P::Backup(other) = other else {
+                return false;
+            };
+            other.failing_bucket().is_some_and(|failing| match it {
+                P::Access(Access::KeyRefused { bucket, .. }) => bucket.as_ref() == Some(failing),
+                _ => stops_backups(it),
+            })
         },
     ),
 ];

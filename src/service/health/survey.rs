@@ -1,8 +1,8 @@
 //! Keeps the facts current that a report needs from other boards.
 //!
 //! Only one board knows of a refused upload, of a token's use, or of a mistake in its settings. The
-//! others ask for that. In a large ring they do so only while room is short or a token is near its
-//! expiry. Older releases do not answer.
+//! others ask for that. In a large ring they do so only while room is short, a token is near its
+//! expiry or an S3 key is refused. Older releases do not answer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,6 +35,8 @@ pub(super) struct Observations {
     is_low: bool,
     is_full: bool,
     token_uses: BTreeMap<String, bool>,
+    #[serde(default)]
+    key_uses: super::s3_key::Outcomes,
     /// The problems of its own settings, image and updates. Earlier releases send only the texts.
     #[serde(default)]
     problems: Option<Vec<Relayed>>,
@@ -105,6 +107,7 @@ impl Health<'_> {
             is_low: state.room.is_low,
             is_full: state.room.is_full,
             token_uses: state.token_uses.clone(),
+            key_uses: state.key_uses.export(self.service.now().time),
             texts: problems.iter().map(|it| it.wording.text()).collect(),
             problems: Some(problems),
             has_unused_disk: self.has_unused_disk(),
@@ -152,8 +155,9 @@ impl Health<'_> {
         let is_current =
             |id: &Id| is_small && overview.members.iter().any(|it| it.id == *id && it.alive);
         self.state().peers.retain(|id, _| is_current(id));
-        if !(is_small || was_low || is_short || self.service.program_alerts().has_expiring_token())
-        {
+        let has_refusal = self.state().key_uses.has_refusal();
+        let has_credential = || has_refusal || self.service.program_alerts().has_expiring_token();
+        if !(is_small || was_low || is_short || has_credential()) {
             return;
         }
         let others = overview
@@ -166,6 +170,7 @@ impl Health<'_> {
             if let Ok(Reply::Relayed(Some(answer))) = reply
                 && let Ok(theirs) = serde_json::from_slice::<Observations>(&answer)
             {
+                self.merge_key_outcomes(&theirs.key_uses);
                 let mut state = self.state();
                 state.has_missed_time |= theirs.has_missed_time;
                 state.room.is_low |= theirs.is_low;

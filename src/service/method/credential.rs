@@ -36,6 +36,19 @@ pub(super) const METHODS: &[Method] = &[
         "Ends all share links that exist now.",
     ),
     Method {
+        name: "keep_credential",
+        aliases: &[],
+        reads: false,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[
+            Param::optional("access_key", "that of an S3 key"),
+            Param::optional("target", "the name of a notification target, instead"),
+        ]),
+        result: "{kept}",
+        doc: "Stops reporting an S3 key or a target that is older than a revocation.",
+        run: Run::BY_NAME,
+    },
+    Method {
         name: "set_proxy_trust",
         aliases: &[],
         reads: false,
@@ -94,7 +107,7 @@ pub(super) const METHODS: &[Method] = &[
         Scope::Admin,
         ProgramMethod::ListS3Keys,
         &[],
-        "{keys: [{access_key, name, scope, bucket, time_ms, last_used_ago_s}]}",
+        "{keys: [{access_key, name, scope, bucket, time_ms, last_used_ago_s, exposed, refused}]}",
         "Lists the S3 keys without their secrets, and the last use of each on this board.",
     ),
     method(

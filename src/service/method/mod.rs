@@ -7,6 +7,7 @@
 //! Source: the thirteen messages of Chord over ZeroMQ and Round's native methods.
 
 mod argument;
+mod backup;
 mod bucket;
 mod check;
 mod council;
@@ -212,7 +213,8 @@ impl Method {
                     | FileMethod::History(HistoryMethod::Get | HistoryMethod::ListVersions)
             ) | Run::Notify(NotifyMethod::List)
         );
-        self.scope > Scope::Read && !is_read_only && self.name != "get_boot_report"
+        let is_listing = matches!(self.name, "get_boot_report" | "get_backups");
+        self.scope > Scope::Read && !is_read_only && !is_listing
     }
 }
 
@@ -234,6 +236,7 @@ impl Table {
             strong::METHODS,
             file::METHODS,
             history::METHODS,
+            backup::METHODS,
             site::METHODS,
             council::METHODS,
             state::METHODS,

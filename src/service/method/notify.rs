@@ -70,8 +70,8 @@ pub(super) const METHODS: &[Method] = &[
         "get_notifications",
         NotifyMethod::List,
         &[],
-        "{targets: [{name, service, host, after_s, delivered_ms, error}], buckets: [{bucket, \
-         every_s, stale}]}",
+        "{targets: [{name, service, host, after_s, delivered_ms, error, exposed}], buckets: \
+         [{bucket, every_s, stale}]}",
         "Lists the targets without their URLs, and the buckets that expect writes.",
     ),
     method(

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::outbox::Outbox;
-use crate::health::problem::JobFault;
 
 /// While a problem is open, the clock is saved this often, so that restarts delay no reminder.
 const CLOCK_SAVE_MS: u64 = 6 * 3_600_000;
@@ -34,8 +33,6 @@ pub(super) struct Ledger {
     pub(super) stale: BTreeMap<String, u64>,
     /// The buckets whose job has reported a fault, with the words that earlier releases show.
     pub(super) faults: BTreeMap<String, String>,
-    /// The same as values. An earlier release drops these.
-    pub(super) job_faults: BTreeMap<String, JobFault>,
 }
 
 impl Ledger {

@@ -35,7 +35,7 @@ impl<'a> Notifier<'a> {
         Box::pin(async move {
             to_json(&match op {
                 NotifyMethod::Add => self.add(args, context).await?,
-                NotifyMethod::List => self.list(),
+                NotifyMethod::List => self.list().await,
                 NotifyMethod::Test => self.test(&self.find(args)?, context).await?,
                 NotifyMethod::Remove => {
                     let name = self.find(args)?.name;
@@ -127,13 +127,15 @@ impl<'a> Notifier<'a> {
         Ok(json!({"name": target.name, "service": service}))
     }
 
-    fn list(&self) -> Value {
+    async fn list(&self) -> Value {
+        let exposure = self.service.secrets().exposure().await;
         let (definitions, ledger) = (self.definitions(), self.ledger());
         let targets = definitions.targets.iter().map(|it| {
             let outbox = ledger.outboxes.get(&it.id).cloned().unwrap_or_default();
             json!({"name": it.name, "service": it.service, "after_s": it.after_s,
                 "host": Url::parse(&it.url).ok().map(|it| it.authority()),
-                "delivered_ms": outbox.delivered_ms, "error": outbox.error})
+                "delivered_ms": outbox.delivered_ms, "error": outbox.error,
+                "exposed": exposure.has::<Target>(&it.name)})
         });
         let buckets = definitions.expectations.iter().map(|it| {
             json!({"bucket": it.bucket, "every_s": it.every_s,
@@ -194,8 +196,17 @@ impl<'a> Notifier<'a> {
         Ok(json!({"bucket": name}))
     }
 
+    /// Stores a target again, so that it is no longer older than a revocation.
+    pub(crate) async fn keep_target(&self, name: &str, call: &CallContext) -> Result<(), Failure> {
+        let target = self.find_by_name(name)?;
+        self.service.settings().set(name, &target, call).await
+    }
+
     fn find(&self, args: &Args<'_>) -> Result<Target, Failure> {
-        let name = args.text_required("name")?;
+        self.find_by_name(&args.text_required("name")?)
+    }
+
+    fn find_by_name(&self, name: &str) -> Result<Target, Failure> {
         let target = self
             .definitions()
             .targets

@@ -11,12 +11,10 @@
 //! | `ledger` | the outboxes, as boards store, exchange and merge them |
 //! | `round` | chooses the sender, collects the problems and delivers |
 //! | `stale` | finds the buckets whose backup has stopped |
-//! | `job` | reads the report of a computer's backup job |
 //! | `method` | the JSON-RPC methods |
 
 mod definition;
 mod format;
-mod job;
 mod ledger;
 mod method;
 mod outbox;
@@ -138,7 +136,7 @@ pub fn parse_all(line: &str, body: &str) {
         headers,
         body: body.into(),
     };
-    job::fault_of(body.as_bytes());
+    crate::backup::JobReport::parse(body.as_bytes());
     let mut ledger = Ledger::default();
     ledger.merge(serde_json::from_str(body).unwrap_or_default());
     for format in [Format::Ntfy, Format::Discord, Format::Telegram] {

@@ -10,7 +10,7 @@ use roundel_base::time::WallTime;
 use roundel_proto::schedule::zone;
 
 use super::Notifier;
-use super::definition::TARGETS_MAX;
+use super::definition::{TARGETS_MAX, Target};
 use super::format::Format;
 use crate::health::problem::{Access, Backup, Table};
 use crate::health::{Board, OUTAGE, Reader, Report, Wording};
@@ -86,23 +86,16 @@ fn one_line(text: &str) -> String {
 }
 
 impl Notifier<'_> {
-    /// Adds the overdue backups and the failing targets.
+    /// Adds the overdue backups, and the targets that fail or are exposed.
     pub(crate) fn add_problems(&self, report: &mut Report) {
         let (definitions, ledger) = (self.definitions(), self.ledger());
         for name in definitions.expectations.into_iter().map(|it| it.bucket) {
-            let bucket = name.clone();
-            report.add_all(ledger.faults.get(&name).map(
-                |text| match ledger.job_faults.get(&name) {
-                    Some(fault) => Backup::Failed {
-                        bucket,
-                        fault: fault.clone(),
-                    },
-                    None => Backup::FailedEarlier {
-                        bucket,
-                        text: text.clone(),
-                    },
-                },
-            ));
+            let has_record = self.service.backups().has_record(&name);
+            let fault = ledger.faults.get(&name).filter(|_| !has_record);
+            report.add_all(fault.map(|text| Backup::FailedEarlier {
+                bucket: name.clone(),
+                text: text.clone(),
+            }));
             if let Some(written_ms) = ledger.stale.get(&name) {
                 report.add(Backup::Overdue {
                     bucket: name,
@@ -115,7 +108,17 @@ impl Notifier<'_> {
             definitions.targets.len(),
             TARGETS_MAX,
         ));
+        let exposure = self
+            .service
+            .secrets()
+            .exposure_after(report.status.revoked_count);
         for target in definitions.targets {
+            if exposure.has::<Target>(&target.name) {
+                report.add(Access::TargetExposed {
+                    name: target.name.clone(),
+                    id: target.id.clone(),
+                });
+            }
             let failures = ledger.outboxes.get(&target.id).map_or(0, |it| it.failures);
             // The receiver of a heartbeat raises that alarm itself.
             if failures >= FAILURES_MAX && target.service != Format::Heartbeat {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use roundel_base::object::{BucketName, Content, ObjectName};
+use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_proto::object::ObjectError;
@@ -15,6 +15,7 @@ use roundel_proto::object::ObjectError;
 use super::Notifier;
 use super::definition::Expectation;
 use crate::file::{JOB_REPORT, Total};
+use crate::setting::{Change, Setting};
 
 const LIST_PERIOD: Duration = Duration::from_secs(86_400);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
@@ -42,6 +43,25 @@ impl Notifier<'_> {
         !self.definitions().expectations.is_empty()
     }
 
+    pub(crate) fn expected_buckets(&self) -> impl Iterator<Item = String> + use<> {
+        let all = self.service.settings().list::<Expectation>();
+        all.into_iter().map(|it| it.bucket)
+    }
+
+    /// Returns the longest time between two writes to a bucket, if it is watched.
+    pub(crate) fn expected_s(&self, bucket: &BucketName) -> Option<u64> {
+        Expectation::get(&self.service.env().program.borrow(), bucket.as_str()).map(|it| it.every_s)
+    }
+
+    pub(crate) fn is_overdue(&self, bucket: &BucketName) -> bool {
+        self.expected_s(bucket).is_some() && self.ledger().stale.contains_key(bucket.as_str())
+    }
+
+    /// Returns the change after which a bucket is no longer watched.
+    pub(crate) fn end_of_expectation(&self, bucket: &BucketName) -> Option<Change> {
+        (self.service.settings()).removal::<Expectation>(bucket.as_str())
+    }
+
     pub(super) async fn watch_buckets(&self) {
         // The next listing of each definition.
         let mut due = BTreeMap::<(String, u64), Time>::new();
@@ -54,7 +74,6 @@ impl Notifier<'_> {
             let is_watched = |bucket: &String| all.iter().any(|it| it.bucket == *bucket);
             self.ledger().stale.retain(|it, _| is_watched(it));
             self.ledger().faults.retain(|it, _| is_watched(it));
-            self.ledger().job_faults.retain(|it, _| is_watched(it));
             for expectation in all {
                 let key = (expectation.bucket.clone(), expectation.time_ms);
                 let is_written = lock(&self.state.written).remove(&key.0);
@@ -68,29 +87,21 @@ impl Notifier<'_> {
         }
     }
 
-    /// Records the fault that the bucket's job has reported. Returns the time of the last good
-    /// backup if later ones do not count.
+    /// Records the fault that the bucket's job has reported, for boards of earlier releases.
+    /// Returns the time of the last good backup if later ones do not count.
     async fn judge_report(&self, bucket: &BucketName) -> Result<Option<u64>, ObjectError> {
-        let name = ObjectName::new(bucket.clone(), JOB_REPORT).expect("the key is short");
-        let fault = match self.service.objects().get(&name).await.map(|it| it.content) {
-            Ok(Content::Inline(report)) => super::job::fault_of(&report),
-            Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => None,
-            Err(error) => return Err(error),
-        };
-        let (cause, good_ms) = fault.map(|it| (it.cause, it.good_ms)).unzip();
-        let (bucket, mut ledger) = (bucket.to_string(), self.ledger());
-        let had_fault = ledger.faults.remove(&bucket).is_some();
-        if (ledger.job_faults.remove(&bucket), had_fault) != (cause.clone(), cause.is_some()) {
+        let backups = self.service.backups();
+        let report = backups.report(bucket).await?.unwrap_or_default();
+        // The report may have arrived at such a board.
+        backups.read_again(bucket);
+        let text = (report.fault.as_ref().map(|it| it.words()))
+            .map(|(state, details)| format!("{state}. {details}"));
+        let mut ledger = self.ledger();
+        if ledger.faults.remove(bucket.as_str()) != text {
             ledger.note_change();
         }
-        if let Some(cause) = cause {
-            let (state, details) = cause.words();
-            ledger
-                .faults
-                .insert(bucket.clone(), format!("{state}. {details}"));
-            ledger.job_faults.insert(bucket, cause);
-        }
-        Ok(good_ms.flatten())
+        (ledger.faults).extend(text.map(|it| (bucket.to_string(), it)));
+        Ok(report.fault.and(report.good_ms))
     }
 
     /// Lists a bucket, and returns the time until it must be listed again. Without a clock or a

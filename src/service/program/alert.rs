@@ -1,4 +1,4 @@
-//! The alerts for tokens that end, and for a program that is near its limits.
+//! The alerts for tokens and S3 keys, and for a program that is near its limits.
 //!
 //! A board forgets the uses of tokens when it restarts, which therefore resolves nothing.
 
@@ -10,7 +10,7 @@ use roundel_base::time::WallTime;
 use roundel_security::key::Kid;
 
 use super::bucket::KEYS_MAX;
-use super::catalog::{LIMITED, ListedToken};
+use super::catalog::{LIMITED, ListedToken, StoredS3Key};
 use crate::Service;
 use crate::health::Report;
 use crate::health::problem::{Access, Table, TokenEnd};
@@ -54,6 +54,30 @@ impl ProgramAlerts<'_> {
             }
         }
         report.add_all(self.limits().into_iter().flatten());
+    }
+
+    /// Adds the S3 keys that are refused, or older than a revocation.
+    pub(crate) fn add_s3_keys(&self, report: &mut Report) {
+        let exposure = self.0.secrets().exposure_after(report.status.revoked_count);
+        let (health, mut names) = (self.0.health(), Vec::new());
+        for key in self.0.settings().list::<StoredS3Key>() {
+            let name = key.name.as_deref().unwrap_or(&key.access_key).to_owned();
+            if exposure.has::<StoredS3Key>(&key.access_key) {
+                names.push(name.clone());
+            }
+            if !health.is_key_tried(&key.access_key) {
+                report.undecided.push(Access::refusal_key(&key.access_key));
+            } else if let Some(refusal) = health.key_refusal(&key.access_key) {
+                report.add(Access::KeyRefused {
+                    name,
+                    access_key: key.access_key,
+                    bucket: key.bucket,
+                    refusal,
+                });
+            }
+        }
+        names.sort();
+        report.add_all((!names.is_empty()).then_some(Access::KeysExposed { names }));
     }
 
     fn tokens(&self) -> Vec<Named> {

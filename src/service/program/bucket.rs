@@ -17,6 +17,7 @@ use super::catalog::{PublicBucket, S3Key, StoredS3Key};
 use super::define;
 use super::method::to_json;
 use crate::context::CallContext;
+use crate::health::problem::Refusal;
 use crate::method::{Args, Outcome};
 use crate::{Failure, Service};
 
@@ -37,6 +38,11 @@ impl Service {
         {
             uses.retain(|key, _| key == access_key || self.s3_key(key).is_some());
         }
+    }
+
+    /// Records the outcome of a request that has proved the secret of an S3 key.
+    pub fn note_key_outcome(&self, access_key: &str, refusal: Option<Refusal>) {
+        self.health().note_key_outcome(access_key, refusal);
     }
 
     /// Returns the S3 key with this access key.
@@ -206,6 +212,7 @@ impl Service {
 
     /// Implements `list_s3_keys`.
     pub(super) async fn list_s3_keys(&self, context: &CallContext) -> Outcome {
+        let exposure = self.secrets().exposure().await;
         let lists = self
             .call_other_boards("_list_s3_keys", &json!({}), context)
             .await;
@@ -225,6 +232,8 @@ impl Service {
                 .copied();
             json!({"access_key": key.access_key, "name": key.name, "scope": key.scope,
                 "bucket": key.bucket, "time_ms": key.time_ms,
+                "exposed": exposure.has::<StoredS3Key>(&key.access_key),
+                "refused": self.health().key_refusal(&key.access_key),
                 "last_used_ago_s": used.map(|it| self.now().time.since(it).as_secs())})
         });
         let restore = lock(&self.shared.files.restore_key)

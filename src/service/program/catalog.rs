@@ -250,15 +250,15 @@ impl Setting for ShareSalt {
 /// The definition of an S3 key. A signature can only be verified with the secret itself, so that is
 /// stored. The type has no `Debug`, which keeps the secret out of logs.
 #[derive(Serialize, Deserialize)]
-pub(super) struct StoredS3Key {
-    pub(super) access_key: String,
+pub(crate) struct StoredS3Key {
+    pub(crate) access_key: String,
     pub(super) secret_key: String,
-    pub(super) scope: Scope,
+    pub(crate) scope: Scope,
     /// The only bucket that the key may use; `None` for all.
-    pub(super) bucket: Option<String>,
-    pub(super) name: Option<Arc<str>>,
+    pub(crate) bucket: Option<String>,
+    pub(crate) name: Option<Arc<str>>,
     /// The time of its creation, in milliseconds since 1970.
-    pub(super) time_ms: u64,
+    pub(crate) time_ms: u64,
 }
 
 impl Setting for StoredS3Key {

@@ -82,6 +82,7 @@ impl Service {
     ) {
         self.histories().note_write(name.bucket());
         self.notifier().note_change(name, removed);
+        self.backups().note_change(name);
         if self.catalog().is_some_and(|it| it.is_file_watched(name)) {
             let touched = Call::Touched {
                 key: object::key::object(name),

@@ -12,6 +12,7 @@
 //! evaluates `cond` and the parameters of routes. `unresolved` finds references to undefined names.
 //! `dry_run` simulates a built-in method. `credential`, `hook` and `label` keep tokens, webhooks
 //! and the labels of boards in the program too, and `bucket` keeps S3 keys and public marks.
+//! `exposure` finds the secrets that are older than a revocation.
 
 mod alert;
 mod alias;
@@ -27,6 +28,7 @@ mod delay;
 pub mod device;
 mod dry_run;
 mod due;
+mod exposure;
 mod expression;
 mod hook;
 mod host;
@@ -55,7 +57,7 @@ use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
-pub(crate) use catalog::{HookTarget, Reach, S3Key, ring_zone};
+pub(crate) use catalog::{HookTarget, Reach, S3Key, StoredS3Key, ring_zone};
 pub(crate) use define::name as definition_name;
 pub use define::{flag, slot};
 pub use method::to_json;
@@ -163,6 +165,10 @@ impl Service {
 
     pub(crate) fn program_alerts(&self) -> alert::ProgramAlerts<'_> {
         alert::ProgramAlerts(self)
+    }
+
+    pub(crate) fn secrets(&self) -> exposure::Secrets<'_> {
+        exposure::Secrets(self)
     }
 
     /// Returns whether anything was ever defined.

@@ -5,6 +5,10 @@ const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_
 /// Built-in methods that are newer than scripts. An owner may already use such a name, so a script
 /// or an alias takes precedence, and the page and the command line call them as `_name`.
 pub(super) const ADDED: &[&str] = &[
+    "get_backups",
+    "retire_backup",
+    "confirm_sheet",
+    "keep_credential",
     "keep_apart",
     "get_former_nodes",
     "start_new_ring",

@@ -23,6 +23,10 @@ pub(super) fn start<'a>(
         "keep_apart" => Some(Box::pin(async {
             service.settings().keep_apart(args).await
         })),
+        "get_backups" => Some(Box::pin(service.backups().describe())),
+        "retire_backup" => Some(Box::pin(service.backups().retire(args, context))),
+        "confirm_sheet" => Some(Box::pin(service.backups().confirm_sheet(args, context))),
+        "keep_credential" => Some(Box::pin(service.secrets().keep(args, context))),
         "set_proxy_trust" => Some(Box::pin(service.set_proxy_trust(args))),
         _ => service
             .front_ends()

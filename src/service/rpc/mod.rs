@@ -493,6 +493,9 @@ impl Service {
             Run::Later(begin) => begin(self.env(), args)?.await,
             Run::Board { call, result } => {
                 let call = call(args)?;
+                if method.replaces_key() && context.dry.is_none() {
+                    Box::pin(self.secrets().prepare_rotation(&call)).await;
+                }
                 let options = CallOptions {
                     skips_triggers: args.skips_triggers()?,
                     watches_one_key: watches_one_key(&call, args),

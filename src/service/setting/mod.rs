@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use roundel_base::call::{Call, CallError};
-use roundel_base::program::{self, Author, Definition, Kind, Namespace, Program, Slot};
+use roundel_base::program::{self, Author, Authority, Definition, Kind, Namespace, Program, Slot};
 use roundel_base::version::Version;
 
 use crate::context::CallContext;
@@ -31,6 +31,9 @@ impl Table {
     pub(crate) const LOCAL_CERTIFICATE: Table = Table(Kind::Token, "token//local-certificate");
     const PROXY_TRUST: Table = Table(Kind::Token, "token//proxy-trust");
     const SEPARATE_RINGS: Table = Table(Kind::Token, "token//separate-rings");
+    pub(crate) const EXPOSED: Table = Table(Kind::Token, "token//exposed");
+    pub(crate) const BACKUPS: Table = Table(Kind::Token, "token//backup/");
+    pub(crate) const BACKUP_DECISIONS: Table = Table(Kind::Token, "token//backup-decision/");
     pub(crate) const HOOKS: Table = Table(Kind::Hook, "hook/");
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
@@ -58,6 +61,12 @@ pub(crate) trait Setting: Serialize + DeserializeOwned + Sync {
                 .get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?
                 .1,
         )
+    }
+
+    /// Returns the id of the cluster key under which a setting was stored, if it exists.
+    fn author_key(program: &Program, name: &str) -> Option<[u8; 8]> {
+        let (definition, _) = program.get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?;
+        Some(definition.author.key)
     }
 
     /// Parses a definition, if its slot is one of this setting.
@@ -90,6 +99,9 @@ fn definition_of<T: Setting>(value: &T, author: Author) -> Result<Definition, Ca
     })
 }
 
+/// The new definition of a slot, or its removal.
+pub(crate) type Change = (Slot, Option<Definition>);
+
 /// The settings of a service's ring.
 pub(crate) struct Settings<'a>(pub(crate) &'a Service);
 
@@ -120,21 +132,42 @@ impl Settings<'_> {
         self.0.define(vec![(slot, Some(definition))], context).await
     }
 
-    /// Sets or removes a setting that a ring has only once. The caller has checked the rights.
-    pub(crate) async fn replace<T: Setting>(
-        &self,
-        value: Option<T>,
-        author: Author,
-    ) -> Result<(), CallError> {
-        let definition = value.map(|it| definition_of(&it, author)).transpose()?;
-        if let Some(slot) = T::TABLE
-            .slot("")
-            .filter(|_| definition.is_some() || self.has::<T>(""))
-        {
-            self.0
-                .board
-                .call(Call::Define(vec![(slot, definition)]))
-                .await?;
+    /// Sets or removes a setting that a ring has only once, in the board's own name. The caller has
+    /// checked the rights.
+    pub(crate) async fn replace<T: Setting>(&self, value: Option<T>) -> Result<(), CallError> {
+        let change = match value {
+            Some(value) => self.change("", &value),
+            None => self.removal::<T>(""),
+        };
+        self.apply(Vec::from_iter(change)).await
+    }
+
+    /// Returns the change that stores a setting in the board's own name.
+    pub(crate) fn change<T: Setting>(&self, name: &str, value: &T) -> Option<Change> {
+        let keys = self.0.keys();
+        let author = Author {
+            by: Authority::Key,
+            key: keys
+                .keyring
+                .as_ref()
+                .map_or([0; 8], |it| it.current.kid().0),
+            board: self.0.env().id,
+        };
+        Some((
+            T::TABLE.slot(name)?,
+            Some(definition_of(value, author).ok()?),
+        ))
+    }
+
+    /// Returns the change that removes a setting, if it exists.
+    pub(crate) fn removal<T: Setting>(&self, name: &str) -> Option<Change> {
+        self.has::<T>(name).then_some((T::TABLE.slot(name)?, None))
+    }
+
+    /// Makes several changes at once. The caller has checked the rights.
+    pub(crate) async fn apply(&self, changes: Vec<Change>) -> Result<(), CallError> {
+        if !changes.is_empty() {
+            self.0.board.call(Call::Define(changes)).await?;
         }
         Ok(())
     }

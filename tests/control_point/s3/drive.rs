@@ -140,6 +140,35 @@ fn login_needs_a_key_and_never_a_password_in_the_clear() {
 }
 
 #[test]
+fn programs_that_a_private_ring_refuses_are_reported_by_their_key() {
+    let lab = Site::lab("dav-private");
+    Site::start(&lab, "").run(&script(
+        r#"problems() {
+            for _ in $(seq 60); do
+                roundel status >seen
+                [ "$(grep -c 'because a private ring needs https' seen)" = "$1" ] && return
+                sleep 1
+            done
+            cat seen; exit 1
+        }
+        eval "$(roundel key s3 --name mirror)"
+        roundel key private on
+        mirror() {
+            rclone lsd :s3: --s3-provider Other --s3-env-auth --s3-endpoint "$1"
+        }
+        test "$(curl -s -o body -w '%{http_code}' --digest -u "$user:wrong" "$dav/")" = 401
+        grep -i tls body; problems 0
+        mirror "$AWS_ENDPOINT_URL" && exit 1
+        problems 1; grep 'S3 key mirror' seen
+        test "$(status -X PROPFIND "$dav/")" = 403
+        problems 2
+        mirror "https${AWS_ENDPOINT_URL#http}"
+        curl -fksu "$user:$password" -X PROPFIND "https${dav#http}/"
+        problems 0"#,
+    ));
+}
+
+#[test]
 fn lftp_a_mac_and_an_extension_get_what_they_mean() {
     let lab = Site::lab("dav-apps");
     Site::start(&lab, "").run(&script(

@@ -98,7 +98,8 @@ const NEEDS: [(Scope, &str); 3] = [
          shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
          get_notifications test_notification remove_notification expect_writes set_history \
          purge_history set_proxy_trust get_boot_report set_update_key erase_board \
-         retire_board set_failover set_certificate get_certificate remove_certificate",
+         retire_board set_failover set_certificate get_certificate remove_certificate \
+         get_backups retire_backup confirm_sheet keep_credential",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.

@@ -168,9 +168,16 @@ fn software() -> Vec<Problem> {
         name: "sensor".into(), id: "0a1b".into(), is_refused, is_login: false,
         end: TokenEnd::Expiry { time: "2027-01-09 12:00".into(), is_past: is_refused },
     };
+    let refused = |refusal| Access::KeyRefused {
+        name: "rclone".into(), access_key: "RK01".into(), bucket: None, refusal,
+    };
     let access = [
         token(false), token(true), Access::Certificate { date: "2027-01-20".into(),
             has_expired: false },
+        refused(Refusal::PrivateRing), refused(Refusal::PlainPassword),
+        refused(Refusal::WrongClock),
+        Access::KeysExposed { names: vec!["laptop-48213".into(), "rclone".into()] },
+        Access::TargetExposed { name: "ntfy".into(), id: "2c3d".into() },
         Access::TargetFails { name: "ntfy".into(), id: "2c3d".into(), failures: 5 },
         Access::NearLimit { table: Table::S3Keys, used: 103, max: 128 },
     ];
@@ -190,6 +197,8 @@ fn home() -> Vec<Problem> {
     ];
     let failed = |fault| Backup::Failed { bucket: "laptop".into(), fault };
     let backups = [
+        Backup::Stopped { bucket: "laptop".into() },
+        Backup::SheetMissing { bucket: "laptop".into() },
         overdue(), failed(JobFault::FolderMissing { path: "/home/anna/Dr. Müller".into() }),
         failed(JobFault::FilesUnreadable { count: 2 }), failed(JobFault::Shrunk),
         failed(JobFault::Unscheduled), failed(JobFault::Damaged), failed(JobFault::Failed),

@@ -1,8 +1,10 @@
 //! Every kind of problem reaches every reader alike, with one alarm and one all-clear.
 
 mod address;
+mod backup;
 mod cable;
 mod catalogue;
+mod credential;
 mod example;
 mod outsider;
 mod table;
@@ -313,7 +315,7 @@ async fn check(row: &Row) {
     (row.end)().await;
     let sent = settle().await;
     assert!(
-        matches!(&sent[..], [it] if it.contains(row.texts[1]) && !it.contains("http")),
+        matches!(&sent[..], [it] if it.contains(row.texts[1]) && !it.contains("/presentation")),
         "{sent:?}"
     );
     for board in boards(0) {

@@ -8,7 +8,9 @@ use roundel_base::object::key::is_block;
 use roundel_base::remark::Remark;
 use serde_json::{Value, json};
 
-use super::{FAULTS, FIRST, PRIVATE, Row, SECOND_BOARD, read, set_router, settle};
+use super::{
+    FAULTS, FIRST, PRIVATE, Row, SECOND_BOARD, backup, credential, read, set_router, settle,
+};
 use crate::client::{self, http, insist};
 use crate::executor::sleep;
 use crate::line;
@@ -93,6 +95,17 @@ pub(super) const ROWS: &[Row] = &[
         watch().await, call("remove_bucket", json!([PRIVATE])).await),
     row!(backup_failed, needs_you, ["backup of private is damaged", "Resolved"],
         report_job("damaged").await, report_job("good").await),
+    row!(backup_stopped, needs_you, ["backup of private has stopped", "Resolved"],
+        backup::revoke(&backup::set_up().await).await,
+        call("retire_backup", json!([PRIVATE])).await),
+    row!(sheet_missing, needs_you, ["may be only on its computer", "Resolved"],
+        backup::run_job(&backup::make_key(PRIVATE).await, "good").await,
+        call("confirm_sheet", json!([PRIVATE])).await),
+    row!(key_refused, needs_you, ["S3 key private is refused", "Resolved"],
+        credential::log_in(FIRST, &credential::make_key().await, false).await, remove_key().await),
+    row!(secret_exposed, needs_you, ["can still notify webhook", "Resolved"],
+        call("rotate_key", json!({"now": true})).await,
+        call("keep_credential", json!({"target": "webhook"})).await),
     row!(disk_unused, needs_you, ["does not use its disk", "Resolved"],
         FAULTS.with_borrow_mut(|it| it.has_blank_disk = true),
         FAULTS.with_borrow_mut(|it| it.has_blank_disk = false)),
@@ -194,7 +207,7 @@ pub(super) async fn call_first(method: &str, params: Value, token: Option<&str>)
 }
 
 /// A `#` in the name stands for a hash.
-async fn upload(name: &str, bytes: usize) -> Option<Bytes> {
+pub(super) async fn upload(name: &str, bytes: usize) -> Option<Bytes> {
     let line = format!(
         "PUT /files/{PRIVATE}/{}",
         name.replace('#', &"0a".repeat(32))

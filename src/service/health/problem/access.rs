@@ -1,8 +1,12 @@
-//! Tokens, certificates and notification targets that end or fail, and tables near their limits.
+//! Credentials and notification targets that end, fail or are exposed; tables near their limits.
+
+use serde::{Deserialize, Serialize};
+
+use roundel_base::text::counted;
 
 use crate::health::alert::{Action, Alert, AlertKind as K, Subject};
 use crate::health::board::Reader;
-use crate::health::wording::{Wording, sentences};
+use crate::health::wording::{Wording, sentences, some_of};
 
 #[derive(Clone, Debug)]
 pub enum Access {
@@ -14,6 +18,18 @@ pub enum Access {
         is_refused: bool,
         is_login: bool,
     },
+    /// A program has proved the secret of an S3 key, and its last request was refused.
+    KeyRefused {
+        name: String,
+        access_key: String,
+        /// The only bucket of the key.
+        bucket: Option<String>,
+        refusal: Refusal,
+    },
+    /// These S3 keys are older than a revocation.
+    KeysExposed { names: Vec<String> },
+    /// The same for a notification target.
+    TargetExposed { name: String, id: String },
     /// The imported certificate ends on this date.
     Certificate { date: String, has_expired: bool },
     /// The deliveries to a target have failed this often in a row.
@@ -28,6 +44,59 @@ pub enum Access {
         used: usize,
         max: usize,
     },
+}
+
+/// A reason for which the ring refuses every request of a program that has an S3 key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Refusal {
+    /// It uses HTTP without TLS, and the ring is private.
+    PrivateRing,
+    /// It sends the secret itself without TLS.
+    PlainPassword,
+    /// Its date differs from the ring's by too much.
+    WrongClock,
+    /// A reason that only a later release knows.
+    #[serde(other)]
+    Other,
+}
+
+impl Refusal {
+    fn wording(self, name: &str) -> Wording {
+        const USE_TLS: &str =
+            "Change http:// to https:// in that program, and let it accept the ring's certificate.";
+        const OPTIONS: &str = "A drive on Linux needs davs://, restic `--insecure-tls`, and rclone \
+                               `--no-check-certificate`.";
+        let (cause, advice, details) = match self {
+            Refusal::PrivateRing => (
+                ", because a private ring needs https",
+                USE_TLS,
+                OPTIONS.to_owned(),
+            ),
+            Refusal::PlainPassword => (
+                ", because it sends its password without https",
+                USE_TLS,
+                format!(
+                    "Others on the network may have seen the password, so give the program a new \
+                     key as well. {OPTIONS}"
+                ),
+            ),
+            Refusal::WrongClock => (
+                ", because a clock is wrong",
+                "Correct the date, time and time zone of the computer on which it runs.",
+                "It differs from the ring's by over 15 minutes. If it is right, check the clocks \
+                 of the boards."
+                    .to_owned(),
+            ),
+            Refusal::Other => ("", "See the error that the program shows.", String::new()),
+        };
+        let revoke = "If the program is no longer used, revoke its key under Access.";
+        Wording::new(
+            format!("A program with the S3 key {name} is refused{cause}"),
+            advice,
+            sentences([&details, revoke]),
+        )
+    }
 }
 
 /// The reason why a token ends.
@@ -63,6 +132,11 @@ impl Access {
     /// Returns the key of the problem of the target with this id.
     pub(crate) fn target_key(id: &str) -> String {
         format!("target {id}")
+    }
+
+    /// Returns the key of the problem that this S3 key is refused.
+    pub(crate) fn refusal_key(access_key: &str) -> String {
+        format!("s3 {access_key} refused")
     }
 
     // Long function: one arm for each problem.
@@ -124,6 +198,49 @@ impl Access {
                 alert
                     .about(Subject::Setting(name.clone()))
                     .with(Action::ReplaceToken)
+            }
+            Access::KeyRefused {
+                name,
+                access_key,
+                refusal,
+                ..
+            } => {
+                let key = Access::refusal_key(access_key);
+                Alert::new("key_refused", K::KeyRefused, key, refusal.wording(name))
+                    .about(Subject::Setting(name.clone()))
+                    .with(Action::ShowAccess)
+            }
+            Access::KeysExposed { names } => {
+                let listed = some_of(names.iter().cloned(), names.len());
+                let wording = Wording::new(
+                    format!(
+                        "Whoever has the revoked board or cluster key can still use {}",
+                        counted(names.len(), "S3 key")
+                    ),
+                    "Replace each key that is marked under Access, or keep it if nothing was \
+                     stolen.",
+                    format!(
+                        "That concerns {listed}. For a computer, choose Replace the key under \
+                         Backups. For another program, create a key, enter it there, and revoke \
+                         the old one. `roundel key s3 --list` marks them too."
+                    ),
+                );
+                Alert::new("keys_exposed", K::SecretExposed, "exposed keys", wording)
+                    .about(Subject::Setting(listed))
+                    .with(Action::ReplaceKeys)
+            }
+            Access::TargetExposed { name, id } => {
+                let wording = Wording::new(
+                    format!("Whoever has the revoked board or cluster key can still notify {name}"),
+                    "Add a new URL under Settings and remove this one, or keep it if nothing was \
+                     stolen.",
+                    "A revoked board that is switched on elsewhere may send false alarms to it. \
+                     In ntfy, also unsubscribe from the old topic.",
+                );
+                let key = format!("exposed target {id}");
+                Alert::new("target_exposed", K::SecretExposed, key, wording)
+                    .about(Subject::Setting(name.clone()))
+                    .with(Action::ReplaceTarget)
             }
             Access::Certificate { date, has_expired } => {
                 let verb = if *has_expired { "expired" } else { "expires" };

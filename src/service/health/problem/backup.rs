@@ -1,4 +1,4 @@
-//! Backups that are overdue, have failed, or were changed on a large scale.
+//! Backups that have stopped, are overdue, have failed, or were changed on a large scale.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +10,14 @@ use crate::health::wording::{Wording, when};
 
 #[derive(Clone, Debug)]
 pub enum Backup {
+    /// The ring does not have the S3 key that the backup uses.
+    Stopped {
+        bucket: String,
+    },
+    /// The owner has not confirmed that the password is written down.
+    SheetMissing {
+        bucket: String,
+    },
     /// No backup has finished in a bucket since this local time.
     Overdue {
         bucket: String,
@@ -66,6 +74,24 @@ pub struct Change {
 }
 
 impl Backup {
+    /// The start of the keys of [`Backup::Stopped`].
+    pub(crate) const STOPPED_PREFIX: &str = "stopped ";
+
+    /// Returns the keys of the problems that [`Backup::Stopped`] hides without resolving them.
+    pub(crate) fn hidden_keys(bucket: &str) -> [String; 2] {
+        [format!("bucket {bucket}$"), format!("job {bucket}$")]
+    }
+
+    /// Returns the bucket, if the problem is that a backup does not arrive or is not good.
+    pub(crate) fn failing_bucket(&self) -> Option<&String> {
+        match self {
+            Backup::Overdue { bucket, .. }
+            | Backup::Failed { bucket, .. }
+            | Backup::FailedEarlier { bucket, .. } => Some(bucket),
+            _ => None,
+        }
+    }
+
     // Long function: one arm for each problem.
     pub(super) fn describe(&self, _: Reader<'_>) -> Alert {
         let failed = |bucket: &String, wording| {
@@ -79,6 +105,30 @@ impl Backup {
             .with(Action::RepairBackup)
         };
         match self {
+            Backup::Stopped { bucket } => {
+                let wording = Wording::new(
+                    format!("The backup of {bucket} has stopped"),
+                    "Set it up again under Backups on the web page, or retire it there.",
+                    "The ring does not have its S3 key: that was revoked, or belongs to another \
+                     ring. The earlier backups are kept in either case.",
+                );
+                let key = format!("{}{bucket}", Backup::STOPPED_PREFIX);
+                Alert::new("backup_stopped", K::BackupStopped, key, wording)
+                    .about(Subject::Bucket(bucket.clone()))
+                    .with(Action::RenewBackup)
+            }
+            Backup::SheetMissing { bucket } => {
+                let wording = Wording::new(
+                    format!("The password of the backup {bucket} may be only on its computer"),
+                    "Print its recovery sheet under Backups, write the password on it, and confirm \
+                     that.",
+                    "Without the password nothing can be restored, and the ring does not have it.",
+                );
+                let key = format!("sheet {bucket}");
+                Alert::new("sheet_missing", K::SheetMissing, key, wording)
+                    .about(Subject::Bucket(bucket.clone()))
+                    .with(Action::PrintSheet)
+            }
             Backup::Overdue { bucket, since } => {
                 let wording = Wording::new(
                     format!("The backup of {bucket} is overdue"),

@@ -16,7 +16,7 @@ mod script;
 mod strong;
 mod system;
 
-pub use access::{Access, Table, TokenEnd};
+pub use access::{Access, Refusal, Table, TokenEnd};
 pub use backup::{Backup, Change, JobFault};
 pub use data::Data;
 pub use disk::Disk;

@@ -1,0 +1,90 @@
+//! Reads what a bucket holds, to tell whether it is a backup and of which kind.
+
+use roundel_base::object::{BucketName, Content, Object, ObjectName};
+use roundel_proto::object::{ListRequest, ObjectError};
+
+use super::{Backups, JobReport};
+use crate::file::JOB_REPORT;
+
+/// The length of the names of restic's files: a SHA-256 in hex.
+const HASH_CHARS: usize = 64;
+
+/// What a bucket shows of a backup.
+pub(super) struct Evidence {
+    pub(super) report: Option<JobReport>,
+    /// Identifies the restic repository by its `config`, which is written only once.
+    pub(super) repository: Option<String>,
+    /// It has a snapshot of restic, or else any file of another program.
+    pub(super) is_filled: bool,
+}
+
+impl Backups<'_> {
+    /// Returns `None` unless the bucket exists and is a backup.
+    pub(super) async fn read(&self, bucket: &BucketName) -> Result<Option<Evidence>, ObjectError> {
+        let (report, config) = (
+            self.report(bucket).await?,
+            self.file(bucket, "config").await?,
+        );
+        let is_restic = config.is_some() && {
+            let key = self.first_below(bucket, "keys/").await?.unwrap_or_default();
+            key.len() == HASH_CHARS && key.bytes().all(|it| it.is_ascii_hexdigit())
+        };
+        let repository = config.filter(|_| is_restic).map(|it| it.etag());
+        let is_other = report.is_none() && repository.is_none();
+        if is_other {
+            // An emptied backup must not vanish from the list, unless it is retired.
+            let had_job = self.record(bucket).is_some_and(|it| it.has_job);
+            let is_awaited = had_job && !self.decision(bucket).is_retired;
+            if !is_awaited && self.service.notifier().expected_s(bucket).is_none() {
+                return Ok(None);
+            }
+            match self.service.objects().bucket(bucket).await {
+                Err(ObjectError::NoSuchBucket) => return Ok(None),
+                found => found?,
+            };
+        }
+        let folder = if is_other { "" } else { "snapshots/" };
+        Ok(Some(Evidence {
+            is_filled: self.first_below(bucket, folder).await?.is_some(),
+            report,
+            repository,
+        }))
+    }
+
+    /// Returns the report of the bucket's job.
+    pub(crate) async fn report(&self, name: &BucketName) -> Result<Option<JobReport>, ObjectError> {
+        let content = self.file(name, JOB_REPORT).await?.map(|it| it.content);
+        Ok(match content {
+            Some(Content::Inline(report)) => JobReport::parse(&report),
+            _ => None,
+        })
+    }
+
+    /// Returns the name of the first file in a folder.
+    async fn first_below(
+        &self,
+        bucket: &BucketName,
+        folder: &str,
+    ) -> Result<Option<String>, ObjectError> {
+        let mut request = ListRequest {
+            prefix: folder.to_owned(),
+            ..ListRequest::first(1)
+        };
+        loop {
+            let page = self.service.objects().list(bucket, &request).await?;
+            match (page.entries.first(), page.next) {
+                (Some(entry), _) => return Ok(entry.key.strip_prefix(folder).map(Into::into)),
+                (None, None) => return Ok(None),
+                (None, next) => request.after = next,
+            }
+        }
+    }
+
+    async fn file(&self, bucket: &BucketName, key: &str) -> Result<Option<Object>, ObjectError> {
+        let name = ObjectName::new(bucket.clone(), key).expect("the key is short");
+        match self.service.objects().get(&name).await {
+            Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+}

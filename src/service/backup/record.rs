@@ -1,0 +1,175 @@
+//! The two settings of each backup, and the problems that follow from them.
+//!
+//! The ring writes one and the owner the other. A board that lags behind may write the first, and
+//! must not undo a decision.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use roundel_base::access::{Access, Scope};
+use roundel_base::object::BucketName;
+use roundel_base::sync::lock;
+
+use super::Backups;
+use super::evidence::Evidence;
+use crate::health::Report;
+use crate::health::problem::{Backup, JobFault};
+use crate::program::StoredS3Key;
+use crate::setting::{Setting, Table};
+
+/// The characters of a bucket's name that the page uses in the name of a job's key.
+const KEY_NAME_CHARS_MAX: usize = 40;
+/// The keys in one record.
+const KEYS_MAX: usize = 16;
+
+/// What the ring has last seen of a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) bucket: String,
+    /// The S3 keys that the backup is known to use: the one in its job's report, or else those that
+    /// have written to it. It has stopped once all are gone.
+    pub(super) keys: BTreeSet<String>,
+    /// A job has reported in the bucket.
+    pub(super) has_job: bool,
+    pub(super) fault: Option<JobFault>,
+    /// As in [`Evidence`], if a job has generated its password.
+    pub(super) repository: Option<String>,
+}
+
+impl Setting for Record {
+    const TABLE: Table = Table::BACKUPS;
+}
+
+/// What the owner has decided about a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Decision {
+    pub(super) is_retired: bool,
+    /// The repository whose recovery sheet the owner has.
+    pub(super) sheet: Option<String>,
+}
+
+impl Setting for Decision {
+    const TABLE: Table = Table::BACKUP_DECISIONS;
+}
+
+impl Record {
+    pub(super) fn lacks_sheet(&self, decision: &Decision) -> bool {
+        self.repository.is_some() && self.repository != decision.sheet
+    }
+}
+
+/// Returns whether a key may write to this bucket and to no other.
+pub(super) fn is_own(key: &StoredS3Key, bucket: &BucketName) -> bool {
+    key.scope == Scope::Write && key.bucket.as_deref() == Some(bucket.as_str())
+}
+
+/// Returns whether the page has made a key for the bucket's job: `NAME` or `NAME-2`.
+pub(super) fn is_for_job(key: &StoredS3Key, bucket: &BucketName) -> bool {
+    let name = String::from_iter(bucket.as_str().chars().take(KEY_NAME_CHARS_MAX));
+    let rest = (key.name.as_deref()).and_then(|it| it.strip_prefix(&name.replace('.', "-")));
+    let is_number = |it: &str| {
+        it.strip_prefix('-')
+            .is_some_and(|it| it.parse::<u32>().is_ok())
+    };
+    is_own(key, bucket) && rest.is_some_and(|it| it.is_empty() || is_number(it))
+}
+
+impl Backups<'_> {
+    pub(super) fn record(&self, bucket: &BucketName) -> Option<Record> {
+        Record::get(&self.service.env().program.borrow(), bucket.as_str())
+    }
+
+    pub(super) fn decision(&self, bucket: &BucketName) -> Decision {
+        Decision::get(&self.service.env().program.borrow(), bucket.as_str()).unwrap_or_default()
+    }
+
+    /// Returns whether the ring has a record of a backup in this bucket.
+    pub(crate) fn has_record(&self, bucket: &str) -> bool {
+        self.service.settings().has::<Record>(bucket)
+    }
+
+    /// Returns the record that the evidence calls for.
+    pub(super) fn current_record(&self, bucket: &BucketName, evidence: &Evidence) -> Record {
+        let (report, old) = (evidence.report.as_ref(), self.record(bucket));
+        let old_keys = || old.iter().flat_map(|it| it.keys.clone()).collect();
+        let had_job = old.as_ref().is_some_and(|it| it.has_job);
+        let has_job = report.is_some() || (had_job && evidence.repository.is_none());
+        let was_good = report.map_or(has_job, |it| it.good_ms.is_some());
+        let is_emptied = was_good && !(evidence.is_filled && evidence.repository.is_some());
+        let fault = report.and_then(|it| it.fault.clone());
+        Record {
+            bucket: bucket.to_string(),
+            keys: match report {
+                Some(report) => report.access_key.iter().cloned().collect(),
+                None => self.writers(bucket, old_keys()),
+            },
+            has_job,
+            fault: fault.or(is_emptied.then_some(JobFault::Damaged)),
+            repository: report.and(evidence.repository.clone()),
+        }
+    }
+
+    /// Adds the keys that this board has seen at work in a bucket. Revoked keys stay only while
+    /// there is no other, as the evidence that the backup has stopped.
+    fn writers(&self, bucket: &BucketName, known: BTreeSet<String>) -> BTreeSet<String> {
+        let mut all = known.clone();
+        let seen = lock(&self.state.writers).clone().into_iter();
+        all.extend(seen.filter(|it| it.1.contains(bucket)).map(|it| it.0));
+        all.retain(|it| self.service.s3_key(it).is_some());
+        match all.is_empty() {
+            true => known,
+            false => all.into_iter().take(KEYS_MAX).collect(),
+        }
+    }
+
+    /// Returns whether the ring is known to have none of the backup's keys.
+    pub(super) fn lacks_key(&self, record: &Record) -> bool {
+        let is_unknown = |key: &String| self.service.s3_key(key).is_none();
+        self.knows_keys() && !record.keys.is_empty() && record.keys.iter().all(is_unknown)
+    }
+
+    /// Returns whether a bucket is only a copy of a backup that is made elsewhere: in another ring,
+    /// or in the bucket of its job's key.
+    pub(super) fn is_made_elsewhere(&self, bucket: &BucketName, record: &Record) -> bool {
+        let mut keys = record.keys.iter().filter_map(|it| self.service.s3_key(it));
+        self.service.copied_site(bucket).is_some()
+            || keys.any(|key| key.bucket.is_some_and(|own| own != *bucket))
+    }
+
+    pub(super) fn knows_keys(&self) -> bool {
+        self.service.keys().access == Access::Keyed
+            && self
+                .service
+                .failover_state()
+                .why_keys_are_unknown()
+                .is_none()
+    }
+
+    /// Adds the backups that cannot run, have failed, or lack their recovery sheet.
+    pub(crate) fn add_problems(&self, report: &mut Report) {
+        if !self.knows_keys() {
+            report.undecided.push(Backup::STOPPED_PREFIX.to_owned());
+        }
+        for record in self.service.settings().list::<Record>() {
+            let Ok(name) = BucketName::new(&record.bucket) else {
+                continue;
+            };
+            let (decision, bucket) = (self.decision(&name), || record.bucket.clone());
+            if decision.is_retired || self.service.copied_site(&name).is_some() {
+                continue;
+            }
+            if self.lacks_key(&record) {
+                report.add(Backup::Stopped { bucket: bucket() });
+                report.undecided.extend(Backup::hidden_keys(&record.bucket));
+            }
+            report.add_all(record.fault.clone().map(|fault| Backup::Failed {
+                bucket: bucket(),
+                fault,
+            }));
+            if record.lacks_sheet(&decision) {
+                report.add(Backup::SheetMissing { bucket: bucket() });
+            }
+        }
+    }
+}
