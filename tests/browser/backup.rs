@@ -80,7 +80,8 @@ fn assert_loss_is_noticed_without_a_report(root: &Path) {
     run(
         root,
         r#"rm sub/photo moved/sub; cd $backup; rm files bytes snapshot good_s
-        curl -fksK login -X DELETE https://$(cat host)/${backup##*/}/roundel-report.txt
+        curl -fksK login -H x-amz-content-sha256:UNSIGNED-PAYLOAD \
+            -X DELETE https://$(cat host)/${backup##*/}/roundel-report.txt
         ./run now | grep 'SHRUNK from 2 files and 4 bytes to 1 and 4'
         ./run restore; find ~/restored-* | grep /photo"#,
     );
@@ -115,6 +116,12 @@ fn restore_from_sheet(browser: &Browser, root: &Path, password: &str, disk: &Pat
         assert_eq!(fs::read_to_string(letter).unwrap(), "Dear");
     }
     browser.click("#sheet-close");
+    browser.click("#notice-close");
+    browser.wait_for_text("#banner", "may be only on its computer");
+    browser.click("#banner button.strong");
+    browser.wait_for_text("#sheet[open]", "of the computer");
+    browser.click("#sheet-confirm");
+    browser.wait_for_text("#verdict", "Healthy");
 }
 
 /// A new computer takes the backup over, with the block for macOS.
@@ -127,6 +134,8 @@ fn continue_on_a_mac(browser: &Browser, root: &Path, password: &str) {
     browser.click("#field-computer [value^=computer]");
     browser.click("#field-system [value=mac]");
     save_block(browser, root, FOLDER);
+    // The ring ends the key of the earlier computer without the page.
+    browser.click("#notice-close");
     run(
         root,
         &format!(
@@ -146,9 +155,10 @@ fn continue_on_a_mac(browser: &Browser, root: &Path, password: &str) {
 /// A job loses its key when the owner revokes it, or when its board joins another ring.
 fn resume_after_the_loss_of_the_key(browser: &Browser, root: &Path) {
     browser.click("#s3-rows button:not([aria-label$=sheet])");
-    crate::file::answer(browser, "It stops working", "#sure-go");
+    crate::file::answer(browser, "The backup of computer-", "#sure-go");
     browser.go("overview");
-    browser.wait_for_text("#summary-buckets .fault", "This backup has stopped");
+    browser.wait_for_text("#verdict", "Needs you");
+    browser.wait_for_text("#summary-backups .state", "Stopped");
     browser.go("backups");
     browser.wait_for_text("#computer-rows .state", "Stopped");
     assert_eq!(browser.run_async(AXE_VIOLATIONS), json!([]));
@@ -158,6 +168,32 @@ fn resume_after_the_loss_of_the_key(browser: &Browser, root: &Path) {
     browser.wait_for_text("#backup-state", "The first backup has arrived");
     browser.click("#notice-close");
     browser.wait_for_text("#computer-rows .state", "Good");
+}
+
+/// A phone gets a key for its own bucket, which *Retire* ends.
+fn back_up_and_retire_a_phone(browser: &Browser, root: &Path) {
+    browser.go("backups");
+    browser.click("#file-phone");
+    browser.wait_for_text("#form[open]", "Its name");
+    browser.click("#form-go");
+    browser.wait_for_text("#notice[open]", "WebDAV");
+    let shown = browser
+        .run("return [...document.querySelectorAll('#notice code')].map((it) => it.textContent)");
+    let [url, user, password] = [0, 1, 2].map(|it| shown[it].as_str().unwrap());
+    let curl = format!("curl -fksu {user}:{password} -T block {url}");
+    run(
+        root,
+        &format!("{curl}a.jpg; ! {curl}../${{backup##*/}}/a.jpg"),
+    );
+    browser.click("#notice-close");
+    browser.wait_for_text("#computer-rows li:last-child", "Files arrive");
+    browser.click("[aria-label='Retire…: phone']");
+    crate::file::answer(browser, "is kept", "#sure-go");
+    browser.wait(
+        "its end",
+        "!document.querySelector('[aria-label=\"Retire…: phone\"]')",
+    );
+    run(root, &format!("! {curl}b.jpg"));
 }
 
 /// Fills in the form for a new computer, and returns the sentence with the bucket's name.
@@ -240,16 +276,14 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         assert_backs_up_once_a_day(root, "tail -1 home/jobs | cut -d' ' -f6-");
 
         restore_from_sheet(&browser, root, password, &boards.data_dir);
-        browser.click("#notice-close");
         browser.wait_for_text("#setup-done", "has arrived in computer");
-        browser.wait_for_text("#summary-buckets", "expected every 3 d");
+        browser.wait_for_text("#summary-backups", "4 B in 1 file");
         continue_on_a_mac(&browser, root, password);
-        browser.wait_for_text("#backup-state", "The first backup has arrived");
-        browser.click("#notice-close");
         browser.go("access");
         let count = "document.querySelectorAll('#s3-rows li').length === 2";
         browser.wait("the keys of the job and the sheet", count);
         resume_after_the_loss_of_the_key(&browser, root);
+        back_up_and_retire_a_phone(&browser, root);
         assert_no_snapshot_lacks_the_folder(root);
         assert_loss_is_noticed_without_a_report(root);
         assert_new_backups_get_different_names(&browser);

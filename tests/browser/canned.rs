@@ -120,6 +120,7 @@ impl CannedState {
             "_get_former_nodes" => json!({"nodes": []}),
             "_get_sites" => json!({"sites": []}),
             "_list_s3_keys" => json!({"keys": []}),
+            "_get_backups" => json!({"backups": []}),
             "_get_machine" => self.machine.clone(),
             "_get_erasure" => json!({"node": "07".repeat(32), "name": "attic", "powers_off": true,
                 "plan": {"discards": true, "refusal": null, "warnings": ["Up to 9 MB are lost."]},

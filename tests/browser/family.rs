@@ -33,8 +33,9 @@ const CORRUPT_AND_REPAIR: &str = r#"
     cd $backup
     for id in $(./restic --quiet list packs); do
         url=https://$(cat host)/${backup##*/}/data/$(printf %.2s $id)/$id
-        curl -fksK login $url -o changed; echo junk | dd of=changed conv=notrunc
-        curl -fksK login $url -T changed
+        curl -fksK login -H x-amz-content-sha256:UNSIGNED-PAYLOAD \
+            $url -o changed; echo junk | dd of=changed conv=notrunc
+        curl -fksK login -H x-amz-content-sha256:UNSIGNED-PAYLOAD $url -T changed
     done
     rm -r ~/.cache; ./run restore | grep 'NOT ALL'; rm -rf ~/restored*
     echo n | ./run repair | grep 'newer restic'; test "$(echo damaged-*)" = 'damaged-*'
@@ -142,6 +143,10 @@ fn set_up(browser: &Browser, root: &Path) {
     save_block(browser, root, "own");
     as_user(root, "bash <block");
     browser.wait_for_text("#backup-state", "has arrived");
+    browser.click("[aria-label='Recovery sheet']");
+    browser.wait_for_text("#sheet[open]", "You are reminded");
+    browser.click("#sheet-confirm");
+    browser.wait("a closed sheet", "!document.querySelector('#sheet').open");
     browser.click("#notice-close");
 }
 

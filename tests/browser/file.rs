@@ -410,7 +410,7 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
             "document.querySelectorAll('#s3-rows li').length === 1",
         );
         browser.go("overview");
-        browser.wait_for_text("#summary-buckets", "expected every 3 d · 1 file, 4 B");
+        browser.wait_for_text("#summary-backups", "4 B in 1 file");
 
         browser.open("https://10.0.0.1:38400/presentation#/data/files/photos/");
         press(&browser, "Share link page.html");
@@ -493,11 +493,29 @@ fn files_with_one_name_are_all_kept() {
             &format!("{}\n{}", one.display(), other.display()),
         );
         browser.wait_for_text("#file-done", "Uploaded 2 files");
-        choose(&browser, &one);
+        let [third, new] = ["c/x.pdf", "y.pdf"].map(|it| write(local.path(), it, &it[..1]));
+        choose(&browser, &third);
         answer(&browser, "Keep both", "#sure-go");
         browser.wait_for_text("#file-rows", "x (3).pdf");
+        // Equal content is skipped, also where it was kept under another name.
+        browser.append(
+            "#file-upload-input",
+            &format!("{}\n{}", one.display(), new.display()),
+        );
+        browser.wait_for_text(
+            "#file-done",
+            "Uploaded 1 file (1 B). 1 file was there already.",
+        );
+        choose(&browser, &third);
+        answer(&browser, "Keep both", "#sure-go");
+        browser.wait(
+            "a skip",
+            "document.querySelector('#file-done').innerText.startsWith('1 file')",
+        );
+        let listed = ring.board(0).call("sum_objects", json!(["photos"]));
+        assert_eq!(listed.unwrap()["files"], 4);
         let contents = ["x.pdf", "x (2).pdf", "x (3).pdf"].map(|it| download(&browser, it));
-        assert_eq!(contents, ["a", "b", "a"]);
+        assert_eq!(contents, ["a", "b", "c"]);
     });
 }
 

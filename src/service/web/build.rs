@@ -18,11 +18,11 @@ const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup
     health.js owner.js failover.js erasure.js revocation.js key.js space.js check.js \
     retirement.js software.js rollout.js machine.js board.js \
     cards.js image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js \
-    bucket.js privacy.js notify.js retention.js access.js object.js restic.js repository.js \
-    computer.js computers.js total.js summary.js setup.js listing.js viewer.js job.js transfer.js \
-    upload.js change.js undo.js earlier.js drive.js menu.js exif.js thumbnail.js row.js file.js \
-    site-form.js site.js remedy.js verdict.js page.js";
-/// The scripts for computers. Each replaces its own name as a string in the modules.
+    bucket.js privacy.js inventory.js notify.js retention.js access.js object.js restic.js \
+    repository.js drive.js sheet.js computer.js computers.js total.js summary.js setup.js \
+    listing.js viewer.js job.js transfer.js equal.js upload.js change.js undo.js earlier.js \
+    menu.js exif.js thumbnail.js row.js file.js site-form.js site.js remedy.js verdict.js page.js";
+/// The scripts for computers, in the order in which `restic.js` expects them.
 const SCRIPTS: &str = "backup/setup.sh backup/job.sh backup/setup.ps1 backup/job.ps1";
 
 fn read(name: &str) -> Result<String, String> {
@@ -30,18 +30,26 @@ fn read(name: &str) -> Result<String, String> {
     fs::read_to_string(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
+fn json_string(text: &str) -> String {
+    let escape = |it: char| match it {
+        '"' | '\\' => format!("\\{it}"),
+        '\n' => "\\n".to_owned(),
+        _ if it < ' ' => format!("\\u{:04x}", it as u32),
+        _ => it.to_string(),
+    };
+    format!("\"{}\"", String::from_iter(text.chars().map(escape)))
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={SOURCES}");
     let modules = MODULES.split(' ').map(|name| Ok((name, read(name)?)));
     let modules: Vec<(&str, String)> = modules.collect::<Result<_, String>>()?;
     let output = env::var_os("OUT_DIR").ok_or("Cargo has not set OUT_DIR")?;
-    let mut script = bundle::link(&modules)?;
-    for name in SCRIPTS.split(' ') {
-        // JavaScript reads Rust's escapes.
-        script = script.replace(&format!("'{name}'"), &format!("{:?}", read(name)?));
-    }
+    let scripts = SCRIPTS.split(' ').map(|name| Ok(json_string(&read(name)?)));
+    let scripts: Vec<String> = scripts.collect::<Result<_, String>>()?;
     for (name, text) in [
-        ("page.js", script),
+        ("page.js", bundle::link(&modules)?),
+        ("backup.json", format!("[{}]", scripts.join(","))),
         ("page.css", bundle::strip(&read("page.css")?)),
         ("page.html", bundle::strip(&read("page.html")?)),
         ("plain.css", read("plain.css")?),

@@ -5,6 +5,7 @@ import { ago, keyText, make, moment } from './word.js';
 import { button, byId, copyable, download, render, report } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 import * as failover from './failover.js';
+import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
@@ -76,16 +77,31 @@ export async function load() {
 /**
  * @param {string} kind `token`, `s3` or `hook`.
  * @param {string[][]} rows The name, then details.
- * @param {(row: string[]) => Promise<unknown>} [remove] Revokes the credential of a row.
+ * @param {(at: number) => HTMLElement[]} [buttons] Those of a row.
  */
-function list(kind, rows, remove = ([name]) => call(`_revoke_${kind}`, { name })) {
+function list(kind, rows, buttons = (at) => [revokeButton(rows[at][0], async () => [], () => call(`_revoke_${kind}`, { name: rows[at][0] }))]) {
   byId(`${kind}-empty`).hidden = rows.length > 0;
-  /** @param {string[]} row */
-  const revoke = (row) => ask(`Revoke ${row[0]}?`, ['It stops working on every board. This cannot be undone.'], 'Revoke',
-    () => remove(row).then(load));
   render(byId(`${kind}-rows`), rows, () => rows.map(([name, ...details], at) => make('li', {},
-    make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.join(' · '))),
-    button('Revoke…', () => revoke(rows[at]), 'plain', `Revoke ${name}`))));
+    make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.join(' · '))), ...buttons(at))));
+}
+
+/** @type {(name: string, effects: () => Promise<string[]>, revoke: () => Promise<unknown>) => HTMLElement} */
+const revokeButton = (name, effects, revoke) => button('Revoke…',
+  async () => ask(`Revoke ${name}?`, [...await effects(), 'It stops working on every board. This cannot be undone.'], 'Revoke', () => revoke().then(load)), 'plain', `Revoke ${name}`);
+
+/**
+ * Says which backups depend on an S3 key.
+ * @param {string} accessKey
+ */
+async function effectsOnBackups(accessKey) {
+  const backups = await inventory.list().catch(() => null);
+  if (!backups) return ['The backups cannot be listed now. If one uses this key, it stops.'];
+  return backups.flatMap((backup) => {
+    const key = backup.keys.find((it) => it.access_key === accessKey);
+    if (key?.in_use) return `The backup of ${inventory.titleOf(backup)} uses this key. Its program stops until you set it up again. To end it for good, choose Retire under Backups instead.`;
+    if (key?.scope === 'write') return `This key was made for the backup of ${backup.bucket}. A program that has it stops.`;
+    return key?.scope === 'read' && backup.job ? `A recovery sheet of ${backup.bucket} may have this key. Print a new one under Backups, and copy the password onto it.` : [];
+  });
 }
 
 /** @param {{last_used_ago_s: ?number}[]} uses What each board knows about one credential. */
@@ -95,13 +111,35 @@ function lastUse(uses) {
 }
 
 /**
- * @param {{access_key: string, name: ?string, scope: string, bucket: ?string}[]} keys
+ * @param {{access_key: string, name: ?string, scope: string, bucket: ?string, exposed?: boolean, refused?: ?string}[]} keys
  * @param {any[]} uses The keys as every board lists them.
  */
 function listS3Keys(keys, uses) {
-  const rows = keys.map((it) => [it.name || it.access_key, it.scope === 'read' ? 'Read only' : 'Read and write',
+  const rows = keys.map((it) => [it.name || it.access_key, ...it.exposed ? ['OLDER THAN A REVOCATION'] : [], ...it.refused ? ['REFUSED: see the Overview'] : [], it.scope === 'read' ? 'Read only' : 'Read and write',
     it.bucket ? `bucket ${it.bucket}` : 'all buckets', lastUse(uses.filter((use) => use.access_key === it.access_key)), it.access_key]);
-  list('s3', rows, (row) => call('_remove_s3_key', { access_key: row.at(-1) }));
+  list('s3', rows, (at) => {
+    const [[name], { access_key, exposed }] = [rows[at], keys[at]];
+    const keep = () => ask(`Keep ${name}?`, ['Whoever has the revoked board or cluster key can go on using it. Keep it only if nothing was stolen.'], 'Keep',
+      () => call('_keep_credential', { access_key }).then(load));
+    return [...exposed ? [button('Keep…', keep, 'plain', `Keep ${name}`)] : [],
+      revokeButton(name, () => effectsOnBackups(access_key), () => call('_remove_s3_key', { access_key }))];
+  });
+}
+
+/**
+ * Creates a key for a backup or its recovery sheet. The ring knows the keys of a job by this name.
+ * @param {string} bucket
+ * @param {string} scope
+ * @returns {Promise<{access_key: string, secret_key: string}>}
+ */
+export async function makeBackupKey(bucket, scope) {
+  const [{ keys }] = await Promise.all([call('_list_s3_keys', {}), failover.load()]);
+  const first = `${bucket.slice(0, 40).replaceAll('.', '-')}${scope === 'read' ? '-sheet' : ''}`;
+  const taken = keys.map((/** @type {any} */ it) => it.name);
+  let name = first;
+  for (let number = 2; taken.includes(name); number += 1) name = `${first}-${number}`;
+  const { access_key, secret_key } = await call('_make_s3_key', { name, scope, bucket });
+  return { access_key, secret_key };
 }
 
 /**

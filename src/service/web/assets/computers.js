@@ -1,28 +1,39 @@
-// The Backups view: one row for each computer, with its last good backup and what that lacks.
+// The Backups view: one row for each backup, with its last good run and what that lacks.
 
-import { Failure } from './wire.js';
-import { ago, bytes, icon, make, many } from './word.js';
+import { Failure, call } from './wire.js';
+import { ago, duration, make, many } from './word.js';
 import { button, byId, copyable, render, report as tell } from './dom.js';
-import { reveal } from './dialog.js';
+import { ask, reveal } from './dialog.js';
+import { routeOf } from './object.js';
 import { commandOf } from './restic.js';
+import { openSheet } from './sheet.js';
 import * as access from './access.js';
 import * as computer from './computer.js';
+import * as drive from './drive.js';
+import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
-import * as repository from './repository.js';
 import * as router from './router.js';
 
-/** @typedef {import('./repository.js').Backup} Backup */
+/** @typedef {import('./inventory.js').Backup} Backup */
+/** @typedef {import('./inventory.js').Job} Job */
+/** @typedef {[label: string, action: (bucket: string) => unknown]} Step */
 
 const REFRESH_MS = 5000;
+/** The first version of the job that has the modes `address` and `remove`. */
+const JOB_WITH_MODES = 2;
 /** @type {Record<string, string>} */
-const FAULTS = { missing: 'A folder is missing', incomplete: 'Incomplete', shrunk: 'Much smaller than before', damaged: 'Damaged', unscheduled: 'Does not run daily', failed: 'The last attempt failed' };
-/** @type {Record<string, string>} */
-const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
+const NOTES = {
+  stopped: 'The ring does not have this backup’s S3 key. Set it up again, or retire it if it is no longer needed. What was backed up is kept.',
+  refused: 'The ring refuses this backup’s program. The Overview says why.',
+  retired: 'No computer is backed up here any more, and you are not warned of that. What was backed up is kept.',
+  copy: 'This is the off-site copy of another ring’s backup. That ring looks after it.',
+};
 
 export function start() {
   byId('file-connect').onclick = () => access.newS3Key('backup');
-  byId('file-computer').onclick = () => computer.backUp();
+  byId('file-computer').onclick = () => attempt('Back up this computer', () => computer.backUp());
+  byId('file-phone').onclick = () => drive.backUpPhone();
   setInterval(() => router.isShown('backups') && load(), REFRESH_MS);
 }
 
@@ -30,14 +41,11 @@ export async function load() {
   const isKeyed = owner.current().access === 'keyed';
   byId('file-connect').hidden = isKeyed ? !owner.rules() : !owner.writes();
   byId('file-computer').hidden = !isKeyed;
+  byId('file-phone').hidden = !isKeyed || !owner.rules();
   if (!owner.rules()) return;
   try {
-    const [backups] = await Promise.all([repository.all(), notify.load()]);
-    const stopped = await repository.stopped(backups);
-    const rows = backups.map((backup) => {
-      const isStopped = stopped.includes(backup.bucket);
-      return { backup, isStopped, state: isStopped ? ['bad', 'Stopped'] : stateOf(backup), facts: factsOf(backup) };
-    });
+    const [backups] = await Promise.all([inventory.list(), notify.load()]);
+    const rows = backups.map((backup) => ({ backup, facts: factsOf(backup) }));
     render(byId('computer-rows'), rows, () => rows.map(rowOf));
     byId('file-computer').classList.toggle('strong', rows.length === 0);
     byId('computer-empty').hidden = rows.length > 0;
@@ -48,59 +56,118 @@ export async function load() {
   }
 }
 
-/** @param {Backup} backup */
-function stateOf({ bucket, report, snapshotMs }) {
-  if (report && report.state !== 'good') return ['bad', FAULTS[report.state] ?? FAULTS.failed];
-  if (notify.expectationOf(bucket)?.stale) return ['bad', 'Overdue'];
-  if (report) return snapshotMs ? ['good', 'Good'] : ['bad', FAULTS.damaged];
-  return ['warn', snapshotMs ? 'Not verified' : 'Waiting for the first backup'];
+/**
+ * Runs the work of a button, and shows its failure.
+ * @param {string} label
+ * @param {() => unknown} work
+ */
+export async function attempt(label, work) {
+  try {
+    await work();
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    reveal(label, [error.message]);
+  }
 }
 
 /** @param {Backup} backup */
-function factsOf({ report, snapshotMs }) {
-  if (!report) return { 'Last backup': snapshotMs ? ago(snapshotMs) : 'None yet', Verified: snapshotMs ? 'Unknown. Renew this backup, and it checks itself.' : 'Not yet' };
-  const [goodS, verifiedS, files, size, locked, closed, links] = ['good_s', 'verified_s', 'files', 'bytes', 'locked', 'closed', 'links'].map((it) => Number(report[it]) || 0);
-  const left = [report.missing, closed && many(closed, 'unreadable folder'), locked > closed && many(locked - closed, 'locked file'), links && many(links, 'linked folder')];
-  return {
-    'Last good backup': goodS ? ago(goodS * 1000) : 'None yet', Size: `${bytes(size)} in ${many(files, 'file')}`, Folders: report.folder ?? '',
-    'Left out': left.filter(Boolean).join(', ') || 'Nothing', Verified: verifiedS && report.state !== 'damaged' ? ago(verifiedS * 1000) : 'No',
-  };
+function factsOf(backup) {
+  const { job, kind, state, every_s: everyS } = backup;
+  const common = { [job ? 'Last good backup' : 'Last backup']: inventory.lastOf(backup), Size: inventory.sizeOf(backup) };
+  if (state === 'copy' || state === 'retired') return common;
+  const warning = { Warning: everyS ? `After ${duration(everyS * 1000)} without a backup` : 'None if backups stop' };
+  if (!job) return { ...common, ...kind === 'restic' && backup.good_ms ? { Verified: 'Unknown. Renew this backup, and it checks itself.' } : {}, ...warning };
+  /** @type {[number, string][]} */
+  const counts = [[job.unreadable_folders, 'unreadable folder'], [job.unreadable_files, 'locked file'], [job.linked_folders, 'linked folder']];
+  const left = [...job.missing_folders, ...counts.filter(([number]) => number > 0).map(([number, noun]) => many(number, noun))];
+  return { ...common, Folders: job.folders.join(', '), 'Left out': left.join(', ') || 'Nothing', 'Last check': job.verified_ms ? ago(job.verified_ms) : 'None passed', ...warning };
 }
 
-/** @param {{backup: Backup, isStopped: boolean, state: string[], facts: object}} row A stopped job has no valid key, so it cannot restore or repair. */
-function rowOf({ backup: { bucket, report }, isStopped, state: [tone, word], facts }) {
-  /** @type {(label: string, action: (bucket: string) => Promise<unknown>, isMain?: boolean) => HTMLElement} */
-  const act = (label, action, isMain) => button(label, () => action(bucket).catch((error) => reveal(label, [error.message])), isMain ? 'strong' : null, `${label}: ${bucket}`);
-  const sheet = act('Recovery sheet', computer.openSheet);
-  const actions = isStopped ? [sheet, act('Set it up again', computer.backUp, true)]
-    : [act('Restore', restore), sheet, report && act('Repair', repair, tone === 'bad'), act(report ? 'Add a folder' : 'Renew', computer.backUp, !report)];
-  return make('li', { class: 'card', 'data-tone': tone },
-    make('div', { class: 'head' }, make('h3', {}, bucket), make('span', { class: 'state' }, icon(SHAPES[tone], tone), word)),
+/**
+ * Returns what can be done with a backup, and the label of the main step. A job without a key can neither restore nor repair.
+ * @param {Backup} backup
+ * @returns {[Step[], string]}
+ */
+function stepsOf({ kind, state, job, keys, files, needs_sheet: needsSheet }) {
+  const isRestic = kind !== 'files';
+  /** @type {Step} */
+  const open = isRestic ? ['Recovery sheet', openSheet] : ['Show the files', (bucket) => router.go(routeOf({ bucket, key: '' }))];
+  /** @type {Step[]} */
+  const [again, end] = [['Set it up again', renew], ['Retire…', retire]];
+  if (state === 'copy') return [[open], ''];
+  if (state === 'retired') return [[open, again], ''];
+  if (state === 'stopped') return [[open, again, end], again[0]];
+  /** @type {Step} */
+  const watch = ['Warning…', (bucket) => notify.askForDays(bucket, load)];
+  const isExposed = keys.some((it) => it.in_use && it.exposed);
+  const word = isExposed ? 'Replace the key' : job ? 'Add a folder' : kind === 'job' ? again[0] : isRestic ? 'Renew' : files ? 'New password' : 'Show the steps again';
+  /** @type {Step[]} */
+  const steps = [...isRestic ? /** @type {Step[]} */ ([['Restore', restore]]) : [], open, ...kind === 'job' ? /** @type {Step[]} */ ([['Repair', repair]]) : [], [word, renew], watch, end];
+  const needsRepair = kind === 'job' && ['failed', 'overdue'].includes(state);
+  return [steps, needsRepair ? 'Repair' : isExposed || kind === 'restic' ? word : needsSheet ? open[0] : ''];
+}
+
+/** @param {{backup: Backup, facts: object}} row */
+function rowOf({ backup, facts }) {
+  const { bucket, state } = backup;
+  const [steps, main] = stepsOf(backup);
+  const notes = [NOTES[state], backup.needs_sheet && 'Its password may be only on that computer. Print the recovery sheet, and confirm that you have it.'];
+  return make('li', { class: 'card', 'data-tone': inventory.toneOf(backup) || null },
+    make('div', { class: 'head' }, make('h3', {}, inventory.titleOf(backup)), inventory.stateOf(backup)),
     make('dl', { class: 'facts' }, ...Object.entries(facts).map(([title, text]) => make('div', {}, make('dt', {}, title), make('dd', {}, text)))),
-    isStopped ? make('p', {}, 'The ring no longer has this computer’s S3 key. Set the backup up again on that computer. Its earlier days are kept; to restore one now, follow the recovery sheet.') : null,
-    make('div', { class: 'pager' }, ...actions));
+    ...notes.map((it) => (it ? make('p', {}, it) : null)),
+    make('div', { class: 'pager' }, ...steps.map(([label, action]) => button(label, () => attempt(label, () => action(bucket)), label === main ? 'strong' : null, `${label}: ${bucket}`))));
 }
 
-/** @type {(report: Record<string, string>, bucket: string, mode: string) => (string | HTMLElement)[]} */
-const steps = ({ system }, bucket, mode) => [`On that computer, paste this into ${system === 'Windows' ? 'PowerShell' : 'a terminal'}:`,
-  copyable(commandOf(system === 'Windows', bucket, mode))];
+/** @type {(job: Job, bucket: string, mode: string) => HTMLElement} */
+const command = ({ system }, bucket, mode) => copyable(commandOf(system === 'Windows', bucket, mode));
+
+/** @type {(job: Job, bucket: string, mode: string) => (string | HTMLElement)[]} */
+const pasting = (job, bucket, mode) => [`On that computer, paste this into ${job.system === 'Windows' ? 'PowerShell' : 'a terminal'}:`, command(job, bucket, mode)];
+
+/**
+ * Gives a backup a new key. An empty bucket may be waiting for a computer or for a phone.
+ * @param {string} bucket
+ */
+export async function renew(bucket) {
+  const backup = await inventory.find(bucket);
+  if (backup?.kind !== 'files') return computer.backUp(bucket);
+  if (backup.files) return drive.backUpPhone(bucket);
+  return ask(`Set up ${bucket}`, ['Nothing has arrived here yet. What is this backup for?'], 'A computer',
+    () => computer.backUp(bucket), ['A phone or an app', () => drive.backUpPhone(bucket)]);
+}
+
+/** @param {string} bucket */
+export function retire(bucket) {
+  ask(`Retire the backup of ${bucket}?`, ['Its key is revoked, so nothing more is backed up, and you are no longer warned of that.',
+    'Everything that was backed up is kept, and can be restored. You can set it up again later.'], 'Retire', async () => {
+    const job = (await inventory.find(bucket))?.job;
+    await call('_retire_backup', { bucket });
+    load();
+    if (!job) return;
+    reveal(`${bucket} is retired`, ['If you still have that computer, stop its daily attempts.', ...job.version >= JOB_WITH_MODES ? pasting(job, bucket, 'remove')
+      : [`Remove roundel-backup-${bucket} from its scheduler: Task Scheduler on Windows, ~/Library/LaunchAgents on a Mac, and the systemd user timers or the crontab on Linux.`]]);
+  });
+}
 
 /** @param {string} bucket */
 async function restore(bucket) {
-  const report = await repository.reportOf(bucket);
-  if (!report) return computer.openSheet(bucket);
-  return reveal(`Restore ${bucket}`, [...steps(report, bucket, 'restore'),
+  const job = (await inventory.find(bucket))?.job;
+  if (!job) return openSheet(bucket);
+  return reveal(`Restore ${bucket}`, [...pasting(job, bucket, 'restore'),
     'It copies the last good backup into a new folder, and changes none of your files. For another computer or an earlier day, follow the recovery sheet.']);
 }
 
 /** @param {string} bucket */
 export async function repair(bucket) {
-  const report = await repository.reportOf(bucket).catch(() => null);
-  const renew = button('Set it up again', () => { byId('notice-close').click(); computer.backUp(bucket); });
-  if (!report) {
-    reveal(`Repair ${bucket}`, ['Switch that computer on, connect it to your home network, and run its backup program. If this page has set the backup up, do that again on that computer.', renew]);
+  const { job, fault, kind } = await inventory.find(bucket).catch(() => null) ?? {};
+  const again = button('Set it up again', () => { byId('notice-close').click(); attempt('Set it up again', () => renew(bucket)); });
+  if (!job) {
+    reveal(`Repair ${bucket}`, [kind === 'job' ? `Its files were removed. Bring them back under Files: open ${bucket}, and choose History. Otherwise set it up again, which starts anew.`
+      : 'Switch that computer or phone on, connect it to your home network, and run its backup program. If this page has set the backup up, you can do that again.', again]);
     return;
   }
-  reveal(`Repair ${bucket}`, [...report.state === 'damaged' ? [`If parts of it were removed by mistake, first bring them back: under Files, open ${bucket}, and choose History.`] : [],
-    ...steps(report, bucket, 'repair'), 'It names what is wrong, backs up again, and asks before it gives anything up.', renew]);
+  reveal(`Repair ${bucket}`, [...fault?.state === 'damaged' ? [`If parts of it were removed by mistake, first bring them back: under Files, open ${bucket}, and choose History.`] : [],
+    ...pasting(job, bucket, 'repair'), 'It names what is wrong, backs up again, and asks before it gives anything up.',
+    ...job.version >= JOB_WITH_MODES && !fault ? ['If it does not find the ring, for example after a change of router, give it the address:', command(job, bucket, `address ${access.host()}`)] : [], again]);
 }

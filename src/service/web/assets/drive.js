@@ -1,8 +1,9 @@
-// Connects a computer or an app to the network drive: creates a key, and shows the steps.
+// Connects a computer, an app or a phone to the network drive: creates a key, and shows the steps.
 
-import { call } from './wire.js';
+import { Failure, call } from './wire.js';
 import { copyable } from './dom.js';
 import { edit, reveal } from './dialog.js';
+import { listFirst } from './object.js';
 import * as access from './access.js';
 import * as failover from './failover.js';
 import * as notify from './notify.js';
@@ -10,6 +11,8 @@ import * as owner from './owner.js';
 import * as retention from './retention.js';
 
 const SYSTEMS = [['windows', 'Windows'], ['mac', 'macOS'], ['linux', 'Linux'], ['app', 'An app or Home Assistant']];
+/** People do not take photos every day. */
+const PHONE_DAYS = 14;
 /** @type {Record<string, string>} */
 const STEPS = {
   windows: 'In File Explorer, right-click This PC and choose Map network drive. As the folder, enter:',
@@ -56,6 +59,33 @@ export function connect() {
           : ['No password is needed until the ring gets a cluster key.']),
         ...(/^(https|davs):/.test(url) ? ['The certificate is self-signed, so tell the program to accept it.'] : []),
         failover.advice()]);
+    },
+  });
+}
+
+/** @param {string} [known] The bucket of a phone that is set up again. */
+export async function backUpPhone(known) {
+  await Promise.all([retention.load(), notify.load()]);
+  const keep = retention.keepField(true);
+  const isNew = () => !known;
+  edit({
+    title: 'Back up a phone',
+    word: 'Continue',
+    fields: [{ name: 'bucket', label: 'Its name', spelling: 'bucket', value: known ?? 'phone', isFixed: Boolean(known), hint: 'For example `anna-phone`. Its photos appear under Files by this name, and the phone can reach nothing else.' },
+      { ...notify.daysField(known ? (notify.expectationOf(known)?.every_s ?? 0) / 86400 || PHONE_DAYS : PHONE_DAYS), label: 'Warn me after this many days without a new photo', isOptional: false, hint: undefined },
+      { ...keep, when: (values) => isNew() && keep.when?.(values) === true }],
+    async submit(values) {
+      const { bucket, days } = values;
+      if (!(Number(days) > 0)) throw new Failure('Give a number of days from 1 to 400.');
+      await call('_set_bucket', { bucket });
+      if (isNew() && (await listFirst({ bucket, key: '' }, 1)).objects.length > 0) throw new Failure(`${bucket} holds files already. Choose another name.`);
+      if (isNew()) await retention.apply(values);
+      await notify.expect(bucket, days);
+      const key = await access.makeBackupKey(bucket, 'write');
+      reveal('Back up a phone', ['On the phone, install an app that uploads photos by WebDAV, such as PhotoSync (iPhone and Android) or FolderSync (Android). Choose WebDAV as its target, and enter:',
+        copyable(`${urlFor('app', true)}${bucket}/`), 'User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key),
+        'The certificate is self-signed, so tell the app to accept it. Switch on its automatic upload for your home Wi-Fi. Let it only upload: if it syncs, a photo that you delete on the phone is deleted here too.',
+        ...known ? ['Once that works, revoke the earlier key under Access.'] : [], failover.advice()]);
     },
   });
 }

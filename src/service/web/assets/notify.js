@@ -8,7 +8,7 @@ import * as owner from './owner.js';
 import * as router from './router.js';
 
 /**
- * @typedef {{name: string, service: string, host: string, after_s: number, delivered_ms: ?number, error: ?string}} Target
+ * @typedef {{name: string, service: string, host: string, after_s: number, delivered_ms: ?number, error: ?string, exposed: boolean}} Target
  * @typedef {{bucket: string, every_s: number, stale: boolean}} Expectation
  */
 
@@ -32,7 +32,7 @@ export const targets = () => state?.targets;
 /** @param {string} bucket */
 export const expectationOf = (bucket) => state?.buckets.find((it) => it.bucket === bucket);
 
-export const expectedBuckets = () => state?.buckets.map((it) => it.bucket) ?? [];
+export const expectsWrites = () => Boolean(state?.buckets.length);
 
 export async function load() {
   state = owner.rules() && owner.current().access === 'keyed' ? await poll('_get_notifications') ?? state : null;
@@ -44,14 +44,22 @@ export async function load() {
 }
 
 /** @param {Target} target */
-function rowOf({ name, service, host, after_s: afterS, delivered_ms: deliveredMs, error }) {
+function rowOf({ name, service, host, after_s: afterS, delivered_ms: deliveredMs, error, exposed }) {
   const details = [SERVICES.find(([it]) => it === service)?.[1], host, `after ${duration(afterS * 1000)}`, deliveredMs && `last sent ${minute(deliveredMs)}`];
   const remove = () => ask(`Remove ${name}?`, ['Nothing more is sent to it.'], 'Remove',
     () => call('_remove_notification', { name }).then(() => showResult('', '')).then(load));
   return make('li', {},
     make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.filter(Boolean).join(' · ')),
-      error && make('p', { class: 'fault', role: 'alert' }, `The last attempt failed: ${error}.`)),
+      error && make('p', { class: 'fault', role: 'alert' }, `The last attempt failed: ${error}.`),
+      exposed ? make('p', { class: 'fault' }, 'This URL is older than a revocation. Add a new one, and remove this.') : null),
+    exposed ? button('Keep…', () => keep(name), 'plain', `Keep ${name}`) : null,
     button('Send a test', () => test(name), null, `Send a test to ${name}`), button('Remove…', remove, 'plain', `Remove ${name}`));
+}
+
+/** @param {string} name */
+export function keep(name) {
+  ask(`Keep ${name}?`, ['Whoever has the revoked board or cluster key can go on sending to it. Keep it only if nothing was stolen.'], 'Keep',
+    () => call('_keep_credential', { target: name }).then(load));
 }
 
 /**
@@ -121,8 +129,11 @@ export async function expect(bucket, days) {
   await load();
 }
 
-/** @param {string} bucket */
-export function askForDays(bucket) {
+/**
+ * @param {string} bucket
+ * @param {() => unknown} [onSaved]
+ */
+export function askForDays(bucket, onSaved) {
   const days = (expectationOf(bucket)?.every_s ?? 3 * DAY_S) / DAY_S;
-  edit({ title: `Watch ${bucket}`, fields: [daysField(days)], submit: (values) => expect(bucket, values.days) });
+  edit({ title: `Watch ${bucket}`, fields: [daysField(days)], submit: (values) => expect(bucket, values.days).then(onSaved) });
 }

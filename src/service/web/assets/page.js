@@ -53,6 +53,7 @@ function showAll() {
   document.title = `${view.title} · ${state.node.cluster}`;
   health.show({ ...state, stats: { ...state.stats, problems: state.health.problems }, age: performance.now() - clusterAt });
   cards.show(state, Date.now() - (performance.now() - clusterAt));
+  summary.follow(state.health);
   summary.show();
   setup.show();
 }

@@ -3,11 +3,13 @@
 import { Failure, call } from './wire.js';
 import { bytes, named } from './word.js';
 import { ask, edit, reveal } from './dialog.js';
+import { openSheet } from './sheet.js';
 import { purge } from './undo.js';
 import * as computers from './computers.js';
 import * as failover from './failover.js';
 import * as key from './key.js';
 import * as machine from './machine.js';
+import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
 import * as revocation from './revocation.js';
@@ -83,9 +85,12 @@ const giveDisk = (alert) => (alert.node ? [`Give ${named(alert.subject)} a disk�
 const bringBack = ({ subject }) => ['Get it running', () => reveal(`Get ${named(subject)} running`, [
   'Check its network cable. Unplug its power, plug it in again, and wait two minutes.', `If it stays offline, replace it, and keep its disk. ${NEW_BOARD}`])];
 
+/** @type {(bucket: string) => Action} */
+const retire = (bucket) => ['Retire…', () => computers.retire(bucket)];
+
 /** @type {(alert: Alert) => Action[]} */
-const repairBackup = ({ subject: bucket }) => [['Repair…', () => computers.repair(bucket)], show('backups'),
-  confirmed('Stop watching', `Nobody is told when backups to ${bucket} stop.`, () => call('_expect_writes', { bucket, every_s: 0 }))];
+const repairBackup = ({ subject: bucket, kind }) => [['Repair…', () => computers.repair(bucket)], show('backups'), retire(bucket),
+  ...kind === 'backup_overdue' ? [confirmed('Stop watching', `Nobody is told when backups to ${bucket} stop.`, () => call('_expect_writes', { bucket, every_s: 0 }))] : []];
 
 /** @type {(alert: Alert) => Action[]} */
 const meetRing = ({ subject, details: { address, join } = {} }) => [
@@ -124,7 +129,11 @@ const REMEDIES = {
   show_renamed: ({ subject }) => [['Show the files', () => router.go(`files/${subject}/`)], dismiss('renamed', 'Dismiss', 'All reports of renamed buckets and files end.')],
   undo_changes: ({ subject }) => [['Review and undo', () => router.go(`files/${subject}/`)]],
   repair_backup: repairBackup,
+  renew_backup: ({ subject }) => [['Set it up again…', () => computers.attempt('Set it up again', () => computers.renew(subject))], retire(subject)],
+  print_sheet: ({ subject }) => [['Recovery sheet…', () => computers.attempt('Recovery sheet', () => openSheet(subject))], retire(subject)],
   replace_token: revoke,
+  replace_keys: () => [show('access'), show('backups')],
+  replace_target: ({ subject }) => [show('settings'), ['Keep it…', () => notify.keep(subject)]],
   show_access: () => [show('access')],
   show_automations: () => [show('automations')],
   show_settings: () => [show('settings')],

@@ -1,5 +1,7 @@
 // Puts values before the scripts of the folder `backup`, which makes the blocks that the owner pastes.
 
+import { Failure } from './wire.js';
+
 /**
  * @typedef {object} Plan The values of `setup.sh` and `setup.ps1`.
  * @property {string} system `linux`, `mac` or `windows`.
@@ -12,8 +14,12 @@
  * @property {string} addresses The hosts and ports at which the job looks for the ring, with spaces between them.
  */
 
-// The build replaces each name with the text of its file.
-const [SETUP_SH, JOB_SH, SETUP_PS, JOB_PS] = ['backup/setup.sh', 'backup/job.sh', 'backup/setup.ps1', 'backup/job.ps1'];
+/** Returns the texts of the four scripts. Most visits need none, so they are no part of the page. */
+async function scripts() {
+  const response = await fetch('/presentation/backup.json', { cache: 'no-cache' }).catch(() => null);
+  if (!response?.ok) throw new Failure('The board does not answer. Try again.');
+  return /** @type {Promise<string[]>} */ (response.json());
+}
 
 /** @param {string} text */
 const shQuoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
@@ -29,7 +35,8 @@ export const assignments = (system, variables) => Object.entries(variables)
   .map(([name, value]) => (system === 'windows' ? `$env:${name} = ${psQuoted(value)}` : `export ${name}=${shQuoted(value)}`));
 
 /** @param {Plan} plan */
-export function blockOf({ system, ...rest }) {
+export async function blockOf({ system, ...rest }) {
+  const [SETUP_SH, JOB_SH, SETUP_PS, JOB_PS] = await scripts();
   const values = Object.entries({ ...rest, folder: rest.folder.replace(/^(~|\$HOME)(?=[/\\]|$)/, '.') });
   if (system === 'windows') {
     const options = values.map(([name, value]) => `-${name} ${psQuoted(value)}`).join(' ');

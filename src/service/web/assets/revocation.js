@@ -38,7 +38,7 @@ export function revoke(board) {
     load();
     reveal(`${called(board)} is revoked`, [
       'Whoever has that board can read the files on it. The backups of your computers stay encrypted.',
-      'Change your password, set up each computer\'s backup again, and replace the other keys under Access. Pair each site again.']);
+      'Change your password, and pair each site again. The Overview lists the keys and notifications to replace.']);
   });
 }
 
@@ -51,7 +51,7 @@ function replaceKey() {
     async submit({ end }) {
       await call('rotate_key', { now: end === 'now' });
       reveal('The cluster key is replaced', ['Download it again, and give your programs new tokens.',
-        'After a leak, change your password. Check that all boards, S3 keys, webhooks and automations are yours.', NEW_CERTIFICATE]);
+        'After a leak, change your password. Check that all boards, webhooks and automations are yours. The Overview lists the keys and notifications to replace.', NEW_CERTIFICATE]);
     },
   });
 }

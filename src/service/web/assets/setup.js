@@ -3,8 +3,9 @@
 import { poll } from './wire.js';
 import { make } from './word.js';
 import { button, byId, render, report } from './dom.js';
-import { forgetTotal } from './total.js';
 import * as computer from './computer.js';
+import * as computers from './computers.js';
+import * as inventory from './inventory.js';
 import * as key from './key.js';
 import * as machine from './machine.js';
 import * as notify from './notify.js';
@@ -26,7 +27,7 @@ const skipped = new Set();
 const awaited = () => (optional?.hasBackup === false ? optional.awaited : undefined);
 
 export function start() {
-  setInterval(() => router.isShown('overview') && optional?.hasBackup === false && notify.expectedBuckets().length > 0 && load(), POLL_MS);
+  setInterval(() => router.isShown('overview') && optional?.hasBackup === false && notify.expectsWrites() && load(), POLL_MS);
 }
 
 /** Whether the optional steps were done or skipped. */
@@ -40,16 +41,14 @@ try {
 /** Finds out which of the optional steps are done. */
 export async function load() {
   if (owner.rules() && !isFinished) {
-    const [program] = await Promise.all([poll('get_program'), notify.load(), retention.load()]);
-    const buckets = notify.expectedBuckets();
-    const states = await Promise.all(buckets.map((it) => computer.stateOf(it).catch(() => it === awaited() && 'awaited')));
-    const filled = buckets[states.indexOf('arrived')];
+    const [program, all] = await Promise.all([poll('get_program'), inventory.list().catch(() => null), notify.load(), retention.load()]);
+    const backups = all?.filter((it) => it.state !== 'copy') ?? [];
+    const filled = backups.find((it) => it.kind !== 'files' && it.good_ms)?.bucket;
     if (filled && optional?.hasBackup === false) {
       report('setup-done', `The first backup has arrived in ${filled}. Its recovery sheet is under Backups.`);
-      forgetTotal(filled);
       summary.load();
     }
-    if (program && !isFinished) optional = { hasZone: Boolean(program.zone), hasTarget: Boolean(notify.targets()?.length), hasBackup: Boolean(filled), awaited: buckets[states.indexOf('awaited')] };
+    if (program && !isFinished) optional = { hasZone: Boolean(program.zone), hasTarget: Boolean(notify.targets()?.length), hasBackup: Boolean(filled), awaited: all ? backups.find((it) => it.state === 'waiting')?.bucket : awaited() };
   }
   show();
 }
@@ -78,7 +77,7 @@ export function show() {
     [retention.isUsed(), 'Protect your files from mistakes', 'If you or a program removes the wrong files, you can undo that for 30 days.',
       'Keep history', () => retention.recommend(load)],
     [optional?.hasBackup === true, 'Back up this computer', awaited() ? `Waiting for the first backup in ${awaited()}.` : 'Paste one block into a terminal, and your files are backed up every day.',
-      awaited() ? 'Show the steps again' : 'Back up this computer', () => computer.backUp(awaited())],
+      awaited() ? 'Show the steps again' : 'Back up this computer', () => computers.attempt('Back up this computer', () => computer.backUp(awaited()))],
   ];
   // The disk of a board that is accepted later is the only step that is left.
   if (isFinished) steps.splice(-OPTIONAL_STEPS);

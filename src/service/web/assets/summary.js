@@ -1,14 +1,14 @@
-// "Your data" on the Overview: the room, the last check, the off-site copies, and the last write to each bucket.
+// The Overview's summary: the backups, the room, the boards' last check, the off-site copies, and the other buckets.
 
 import { poll } from './wire.js';
-import { ago, bytes, duration, icon, keyText, make, many } from './word.js';
+import { ago, bytes, icon, keyText, make, many } from './word.js';
 import { button, byId, render } from './dom.js';
 import { dataState } from './check.js';
 import { routeOf } from './object.js';
 import { totalOf } from './total.js';
+import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
-import * as repository from './repository.js';
 import * as router from './router.js';
 import * as space from './space.js';
 
@@ -21,26 +21,35 @@ const COPY_AGE_MS_MAX = 86400000;
 const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
 /** @type {any[]} The results of the calls in `load`. Each is null while it is unknown. */
 let [listing, data, sites] = [null, null, null];
-/** @type {string[]} The shown buckets whose backup has stopped. */
-let stopped = [];
+/** @type {?import('./inventory.js').Backup[]} Known only to the owner. */
+let backups = null;
+/** The problems at the last load. A backup's state changes with them. */
+let problems = '';
 
 export function start() {
   setInterval(() => router.isShown('overview') && load(), REFRESH_MS);
 }
 
 export async function load() {
-  [listing, data, sites] = await Promise.all([poll('_list_objects'), dataState(), poll('_get_sites')]);
-  show();
-  stopped = owner.rules() ? await findStopped().catch(() => stopped) : [];
+  [listing, data, sites, backups] = await Promise.all([poll('_list_objects'), dataState(), poll('_get_sites'), owner.rules() ? inventory.list().catch(() => backups) : null]);
   show();
 }
 
-/** @type {() => string[]} */
-const bucketNames = () => [...new Set([...notify.expectedBuckets(), ...listing?.buckets.map((/** @type {any} */ it) => it.name) ?? []])];
+/** @param {{problems: string[]}} health */
+export function follow(health) {
+  const before = problems;
+  problems = JSON.stringify(health.problems);
+  if (before && before !== problems && router.isShown('overview')) load();
+}
 
-async function findStopped() {
-  const read = async (/** @type {string} */ bucket) => ({ bucket, report: await repository.reportOf(bucket).catch(() => null) });
-  return repository.stopped(await Promise.all(bucketNames().slice(0, BUCKETS_MAX).map(read)));
+/** @type {() => string[]} Those that are no backup. */
+const bucketNames = () => (listing?.buckets ?? []).map((/** @type {any} */ it) => it.name).filter((/** @type {string} */ name) => !backups?.some((it) => it.bucket === name));
+
+function showBackups() {
+  const rows = (backups ?? []).map((backup) => ({ backup, text: backup.good_ms ? `Last backup ${inventory.lastOf(backup)} · ${inventory.sizeOf(backup)}` : '' }));
+  byId('summary-computers').hidden = rows.length === 0;
+  render(byId('summary-backups'), rows, () => rows.map(({ backup, text }) => make('li', {},
+    make('div', {}, make('a', { href: '#/backups' }, inventory.titleOf(backup)), make('p', { class: 'quiet' }, text)), inventory.stateOf(backup))));
 }
 
 /** @returns {Fact[]} */
@@ -88,21 +97,21 @@ const factOf = ([tone, text]) => (tone ? make('div', { class: 'fact' }, icon(SHA
 
 export function show() {
   if (!router.isShown('overview')) return;
-  const facts = Object.entries({ Room: room(), Verified: verified(), 'Off-site copy': copies(), Notifications: alerts() });
+  const facts = Object.entries({ Room: room(), 'Check of the disks': verified(), 'Off-site copy': copies(), Notifications: alerts() });
   render(byId('summary-facts'), facts, () => facts.map(([title, lines]) => lines.length > 0
     && make('div', {}, make('dt', {}, title), make('dd', {}, ...lines.map(factOf)))));
+  showBackups();
   const names = bucketNames();
   const rows = names.slice(0, BUCKETS_MAX).map((bucket) => {
-    const [total, expected] = [totalOf(bucket, show), notify.expectationOf(bucket)];
-    const isStopped = stopped.includes(bucket);
-    const parts = [isStopped && 'This backup has stopped: see Backups', total?.writtenMs && `Written ${ago(total.writtenMs)}`, expected && `expected every ${duration(expected.every_s * 1000)}`,
-      total && `${many(total.files, 'file')}, ${bytes(total.bytes)}`];
-    return { bucket, text: parts.filter(Boolean).join(' · ') || '–', isStale: isStopped || expected?.stale, mayWatch: notify.targets() !== undefined };
+    const total = totalOf(bucket, show);
+    const parts = [total?.writtenMs && `Written ${ago(total.writtenMs)}`, total && `${many(total.files, 'file')}, ${bytes(total.bytes)}`];
+    return { bucket, text: parts.filter(Boolean).join(' · ') || '–', mayWatch: notify.targets() !== undefined && !notify.expectationOf(bucket) };
   });
-  const empty = !listing ? 'The buckets cannot be listed now.' : owner.writes() ? 'None yet. Choose Back up this computer under Backups.' : 'Log in to see them.';
-  render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, isStale, mayWatch }) => make('li', {},
-    make('div', {}, make('a', { href: `#/${routeOf({ bucket, key: '' })}` }, bucket), make('p', { class: isStale ? 'fault' : 'quiet' }, text)),
-    mayWatch ? button('Warn if it stops…', () => notify.askForDays(bucket), 'plain', `Warn if it stops: ${bucket}`) : null)),
+  const empty = !listing ? 'The buckets cannot be listed now.' : backups?.length ? 'Nothing but the backups.'
+    : owner.writes() ? 'None yet. Choose Back up this computer under Backups.' : 'Log in to see them.';
+  render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, mayWatch }) => make('li', {},
+    make('div', {}, make('a', { href: `#/${routeOf({ bucket, key: '' })}` }, bucket), make('p', { class: 'quiet' }, text)),
+    mayWatch ? button('Warn if it stops…', () => notify.askForDays(bucket, load), 'plain', `Warn if it stops: ${bucket}`) : null)),
   names.length > rows.length && make('li', {}, make('a', { href: '#/files' }, `${names.length - rows.length} more`)),
   rows.length === 0 && make('li', { class: 'quiet' }, empty)]);
 }

@@ -1,8 +1,9 @@
-// Uploads files and folders that the user chose or dropped, and asks before it replaces any.
+// Uploads files and folders that the user chose or dropped, skips those that are there, and asks before it replaces any.
 
 import { Failure } from './wire.js';
 import { bytes, count, duration, keyText, many } from './word.js';
 import { choose } from './dialog.js';
+import { hasContent } from './equal.js';
 import { each, run } from './job.js';
 import { pagesOf, titleOf } from './object.js';
 import { send, untilWritable } from './transfer.js';
@@ -12,7 +13,7 @@ import * as retention from './retention.js';
 /**
  * @typedef {import('./object.js').Place} Place
  * @typedef {import('./job.js').Job} Job
- * @typedef {{path: string, file: File, mayReplace?: boolean}} Source A local file, and its path below the target folder.
+ * @typedef {{path: string, file: File, mayReplace?: boolean, isStored?: boolean}} Source A local file, and its path below the target folder.
  */
 
 /** A browser opens six connections to a board, and the rest of the page needs some of them. */
@@ -91,39 +92,44 @@ function enqueue(folder, find) {
     const found = await find(job.signal);
     if (found.length === 0 && !job.signal.aborted) throw new Failure('There are no files to upload. For an empty folder, choose New folder.');
     await untilWritable(job.signal, job.report);
-    const sources = job.signal.aborted ? [] : await approved(folder, renamed(found, new Set()), job.signal);
-    return sources.length === 0 ? 'Upload cancelled.' : sendAll(folder, sources, job);
+    const sources = job.signal.aborted ? [] : await approved(folder, renamed(found, new Set()), job);
+    const missing = sources.filter((it) => !it.isStored);
+    const skipped = sources.length - missing.length;
+    if (sources.length === 0) return 'Upload cancelled.';
+    return [missing.length > 0 && await sendAll(folder, missing, job), skipped > 0 && `${many(skipped, 'file')} ${skipped === 1 ? 'was' : 'were'} there already.`].filter(Boolean).join(' ');
   });
   queue = Promise.allSettled([earlier, ended]);
 }
 
 /**
- * Returns the files to upload, after asking the user about those that exist already.
+ * Returns the files to upload and those that are stored already, after asking the user about the others that exist.
  * @param {Place} folder
  * @param {Source[]} sources
- * @param {AbortSignal} signal
+ * @param {Job} job
  * @returns {Promise<Source[]>}
  */
-async function approved(folder, sources, signal) {
-  /** @type {Set<string>} */
-  let taken;
+async function approved(folder, sources, job) {
+  const { signal } = job;
+  /** @type {Map<string, number>} */
+  let sizes;
   try {
-    taken = await existing(folder, sources.map((it) => it.path), signal);
+    sizes = await existing(folder, sources.map((it) => it.path), signal);
   } catch (error) {
     // With one of two boards offline, files can be written but not listed.
     if (!(error instanceof Failure) || error.code !== -32003) throw error;
     const texts = ['The folder cannot be listed now, so files with the same names would be replaced.', error.message];
     return await choose('Upload anyway?', texts, 'Upload') ? sources.map((it) => ({ ...it, mayReplace: true })) : [];
   }
+  const taken = await markStored(folder, sources, sizes, job);
   if (signal.aborted) return [];
   if (taken.size === 0) return sources;
   const others = sources.filter((it) => !taken.has(it.path));
   const names = [...taken].slice(0, NAMES_SHOWN_MAX).map((path) => keyText(path, 60)).join(', ');
   const more = taken.size > NAMES_SHOWN_MAX ? ` and ${count(taken.size - NAMES_SHOWN_MAX)} more` : '';
   const answer = await choose(`${many(taken.size, 'file')} with the same name`,
-    [`${titleOf(folder)} already has ${names}${more}.`, retention.of(folder.bucket)?.keep_s ? 'A replaced file stays in the history.' : 'Replacing a file cannot be undone.'],
-    'Keep both', others.length > 0 ? 'Skip existing' : undefined, 'Replace');
-  if (answer === 'Keep both') return keepBoth(folder, sources, taken, signal);
+    [`${titleOf(folder)} already has ${names}${more}, with other content.`, retention.of(folder.bucket)?.keep_s ? 'A replaced file stays in the history.' : 'Replacing a file cannot be undone.'],
+    'Keep both', others.some((it) => !it.isStored) ? 'Skip existing' : undefined, 'Replace');
+  if (answer === 'Keep both') return keepBoth(folder, sources, taken, job);
   if (answer !== 'Replace') return answer ? others : [];
   const isAgreed = await repository.mayChange([...taken].map((path) => ({ ...folder, key: folder.key + path })));
   return isAgreed ? sources.map((it) => ({ ...it, mayReplace: taken.has(it.path) })) : [];
@@ -147,24 +153,46 @@ function renamed(sources, taken) {
 }
 
 /**
- * Returns the files under names that the folder does not have.
+ * Marks the sources whose content is stored under their path. Returns the paths that have other content.
+ * @param {Place} folder
+ * @param {Source[]} sources
+ * @param {Map<string, number>} sizes Those of the paths that exist.
+ * @param {Job} job
+ */
+async function markStored({ bucket, key }, sources, sizes, job) {
+  const alike = sources.filter((it) => sizes.get(it.path) === it.file.size);
+  let compared = 0;
+  await each(alike, FILES_AT_ONCE, job.signal, async (source) => {
+    job.report(`Comparing ${count(compared)} of ${many(alike.length, 'file')} with those that are there …`, compared / alike.length);
+    source.isStored = await hasContent({ bucket, key: key + source.path }, source.file, job.signal);
+    compared += 1;
+  });
+  return new Set(sources.filter((it) => sizes.has(it.path) && !it.isStored).map((it) => it.path));
+}
+
+/**
+ * Returns the files under names that the folder does not have. An earlier upload may have kept one under such a name.
  * @param {Place} folder
  * @param {Source[]} sources
  * @param {Set<string>} taken Grows with each name that is tried in vain.
- * @param {AbortSignal} signal
+ * @param {Job} job
  */
-async function keepBoth(folder, sources, taken, signal) {
-  while (!signal.aborted) {
-    const candidates = renamed(sources, taken);
-    const clashes = await existing(folder, candidates.map((it) => it.path), signal);
-    if (clashes.size === 0) return candidates;
-    for (const path of clashes) taken.add(path);
+async function keepBoth(folder, sources, taken, job) {
+  while (!job.signal.aborted) {
+    const [stored, rest] = [sources.filter((it) => it.isStored), sources.filter((it) => !it.isStored)];
+    if (rest.length === 0) return stored;
+    const candidates = renamed(rest, taken);
+    const sizes = await existing(folder, candidates.map((it) => it.path), job.signal);
+    if (sizes.size === 0) return [...stored, ...candidates];
+    await markStored(folder, candidates, sizes, job);
+    candidates.forEach(({ isStored }, at) => { rest[at].isStored = isStored; });
+    for (const path of sizes.keys()) taken.add(path);
   }
   return [];
 }
 
 /**
- * Returns those of `paths` that exist in a folder. Lists only the prefix that they share.
+ * Returns the sizes of those of `paths` that exist in a folder. Lists only the prefix that they share.
  * @param {Place} folder
  * @param {string[]} paths
  * @param {AbortSignal} signal
@@ -175,12 +203,12 @@ async function existing({ bucket, key }, paths, signal) {
   const prefix = shared.join('');
   const delimiter = paths.some((path) => path.includes('/', prefix.length)) ? '' : '/';
   const wanted = new Set(paths);
-  /** @type {Set<string>} */
-  const taken = new Set();
+  /** @type {Map<string, number>} */
+  const sizes = new Map();
   for await (const entries of pagesOf({ bucket, key: key + prefix }, signal, delimiter)) {
-    for (const path of entries.map((it) => it.key.slice(key.length))) if (wanted.has(path)) taken.add(path);
+    for (const it of entries) if (wanted.has(it.key.slice(key.length))) sizes.set(it.key.slice(key.length), it.size);
   }
-  return taken;
+  return sizes;
 }
 
 /**

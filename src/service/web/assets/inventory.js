@@ -1,0 +1,60 @@
+// The ring's list of backups. The views show it, and decide nothing about a backup themselves.
+
+import { call } from './wire.js';
+import { ago, bytes, icon, make, many } from './word.js';
+
+/**
+ * @typedef {object} Job What a computer's job has reported.
+ * @property {number} version
+ * @property {?string} system
+ * @property {?number} verified_ms
+ * @property {string[]} folders
+ * @property {string[]} missing_folders
+ * @property {number} unreadable_folders
+ * @property {number} unreadable_files
+ * @property {number} linked_folders
+ * @typedef {{access_key: string, scope: string, in_use: boolean, exposed: boolean}} Key
+ * @typedef {object} Backup A row of `get_backups`.
+ * @property {string} bucket
+ * @property {'job' | 'restic' | 'files'} kind
+ * @property {string} state
+ * @property {string} label
+ * @property {?{state: string}} fault
+ * @property {?string} computer
+ * @property {?number} good_ms
+ * @property {?number} files
+ * @property {?number} bytes
+ * @property {?number} every_s
+ * @property {boolean} needs_sheet
+ * @property {Key[]} keys
+ * @property {?Job} job
+ */
+
+/** @type {Record<string, string>} Every other state is bad. */
+const TONES = { good: 'good', waiting: 'warn', unverified: 'warn', copy: '', retired: '' };
+/** @type {Record<string, string>} */
+const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
+
+/** @returns {Promise<Backup[]>} */
+export const list = async () => (await call('_get_backups', {})).backups;
+
+/** @param {string} bucket */
+export const find = async (bucket) => (await list()).find((it) => it.bucket === bucket);
+
+/** @param {Backup} backup */
+export const toneOf = ({ state }) => TONES[state] ?? 'bad';
+
+/** @param {Backup} backup */
+export const titleOf = ({ bucket, computer }) => (computer ? `${bucket} (${computer})` : bucket);
+
+/** @param {Backup} backup */
+export const lastOf = ({ good_ms: goodMs }) => (goodMs ? ago(goodMs) : 'None yet');
+
+/** @param {Backup} backup */
+export const sizeOf = ({ files, bytes: size }) => (size === null ? 'Unknown' : `${bytes(size)}${files === null ? '' : ` in ${many(files, 'file')}`}`);
+
+/** @param {Backup} backup */
+export function stateOf(backup) {
+  const tone = toneOf(backup);
+  return make('span', { class: 'state' }, tone ? icon(SHAPES[tone], tone) : null, backup.label);
+}

@@ -1,0 +1,58 @@
+// The recovery sheet of a backup, and the owner's confirmation that she has it.
+
+import { call } from './wire.js';
+import { make, say } from './word.js';
+import { byId, quoted, report } from './dom.js';
+import { assignments } from './restic.js';
+import * as access from './access.js';
+import * as inventory from './inventory.js';
+
+/** @param {string} text */
+const paragraph = (text) => make('p', {}, ...quoted(text));
+
+/** @type {Map<string, {access_key: string, secret_key: string}>} A sheet's key can only read, and stays valid for the printed sheet. */
+const readers = new Map();
+
+/** @param {string} bucket */
+export async function openSheet(bucket) {
+  const [backup, known] = [await inventory.find(bucket), readers.get(bucket)];
+  const key = known && backup?.keys.some((it) => it.access_key === known.access_key && !it.exposed) ? known : await access.makeBackupKey(bucket, 'read');
+  readers.set(bucket, key);
+  showSheet(bucket, backup, { AWS_ACCESS_KEY_ID: key.access_key, AWS_SECRET_ACCESS_KEY: key.secret_key, RESTIC_REPOSITORY: `s3:https://${access.host()}/${bucket}` });
+}
+
+/**
+ * @param {string} bucket
+ * @param {import('./inventory.js').Backup | undefined} backup
+ * @param {Record<string, string>} variables
+ */
+function showSheet(bucket, backup, variables) {
+  const dialog = /** @type {HTMLDialogElement} */ (byId('sheet'));
+  /** @param {string[]} lines */
+  const commands = (...lines) => make('pre', { class: 'mono result' }, lines.join('\n'));
+  const restore = '--no-lock restore latest --target restored';
+  say(byId('sheet-title'), `Recovery sheet: ${bucket}`);
+  byId('sheet-texts').replaceChildren(
+    paragraph(`This backup is in the bucket \`${bucket}\` of the roundel ring at \`https://${access.host()}\`. Keep the sheet safe, and away from the computer. Made on ${new Date().toLocaleDateString('en-GB', { dateStyle: 'long' })}.`),
+    ...backup?.job?.folders.length ? [make('p', {}, `It has ${backup.job.folders.join(', ')}${backup.computer ? ` of the computer ${backup.computer}` : ''}.`)] : [],
+    make('p', { class: 'blank' }, 'Password of the backup:'),
+    paragraph(`Nothing can be restored without it. The computer has it in \`roundel/backups/${backup?.state === 'copy' ? 'NAME' : bucket}/password\`, below \`~/.config\` or \`%LOCALAPPDATA%\`.`),
+    make('h3', {}, 'Restore on a new computer'),
+    paragraph('Do this before you set up its backup. Join your home network, and install restic (restic.net). On Linux or macOS, type:'),
+    commands(...assignments('linux', variables), `restic --insecure-tls ${restore}`),
+    paragraph('On Windows, in PowerShell. There the program may be called `restic_VERSION_windows_amd64.exe`:'),
+    commands(...assignments('windows', variables), `restic --insecure-tls ${restore}`),
+    paragraph('Your files appear in the folder `restored`. For an earlier day, or if files are missing, run `restic --insecure-tls --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, open the ring’s page (`roundel.local`), and get a new sheet under Backups.'),
+    make('h3', {}, 'Restore from a disk, if no board works'),
+    paragraph('Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. `lsblk` shows its largest partition, here `sdb1`:'),
+    commands('sudo mount -o ro /dev/sdb1 /mnt', `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', `restic -r saved/files/${bucket} ${restore}`));
+  // During the set-up, the job has not reported yet.
+  byId('sheet-question').hidden = !backup || !(backup.needs_sheet || (!backup.job && backup.state === 'waiting'));
+  report('sheet-fault', '');
+  byId('sheet-confirm').onclick = () => call('_confirm_sheet', { bucket }).then(() => dialog.close(), (error) => report('sheet-fault', error.message));
+  byId('sheet-print').onclick = () => print();
+  byId('sheet-close').onclick = () => dialog.close();
+  dialog.onclose = () => byId('sheet-texts').replaceChildren();
+  dialog.showModal();
+  dialog.scrollTop = 0;
+}
