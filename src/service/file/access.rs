@@ -108,11 +108,8 @@ impl Service {
             _ if key.scope < needed => {
                 Err("this S3 key may only read; create another with `roundel key s3`".into())
             }
-            own => {
-                // A program with a key for this bucket alone may have nothing new to write.
-                let is_writer =
-                    needed >= Scope::Write || (own.is_some() && key.scope >= Scope::Write);
-                if let Some(bucket) = bucket.filter(|_| is_writer) {
+            _ => {
+                if let Some(bucket) = bucket.filter(|_| needed >= Scope::Write) {
                     self.backups().note_writer(access_key, bucket);
                 }
                 Ok(())
