@@ -404,7 +404,8 @@ fn s3_key_outlives_rotations_and_a_replaced_program() {
         board.call("rotate_key", json!({})).unwrap();
         let keys = || board.call("list_s3_keys", json!({})).unwrap()["keys"].clone();
         let expected = json!([{"access_key": key["access_key"], "name": "laptop", "scope": "read",
-            "bucket": "box", "time_ms": keys()[0]["time_ms"], "last_used_ago_s": null}]);
+            "bucket": "box", "time_ms": keys()[0]["time_ms"], "last_used_ago_s": null,
+            "exposed": false, "refused": null}]);
         assert_eq!(keys(), expected);
         board
             .call("remove_s3_key", json!([key["access_key"]]))
