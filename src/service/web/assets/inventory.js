@@ -1,6 +1,6 @@
 // The ring's list of backups. The views show it, and decide nothing about a backup themselves.
 
-import { call } from './wire.js';
+import { call, poll } from './wire.js';
 import { ago, bytes, icon, make, many } from './word.js';
 
 /**
@@ -37,6 +37,9 @@ const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
 
 /** @returns {Promise<Backup[]>} */
 export const list = async () => (await call('_get_backups', {})).backups;
+
+/** @returns {Promise<?Backup[]>} The same in one request with other polls, or null after a failure. */
+export const polled = async () => (await poll('_get_backups'))?.backups ?? null;
 
 /** @param {string} bucket */
 export const find = async (bucket) => (await list()).find((it) => it.bucket === bucket);

@@ -41,7 +41,7 @@ try {
 /** Finds out which of the optional steps are done. */
 export async function load() {
   if (owner.rules() && !isFinished) {
-    const [program, all] = await Promise.all([poll('get_program'), inventory.list().catch(() => null), notify.load(), retention.load()]);
+    const [program, all] = await Promise.all([poll('get_program'), inventory.polled(), notify.load(), retention.load()]);
     const backups = all?.filter((it) => it.state !== 'copy') ?? [];
     const filled = backups.find((it) => it.kind !== 'files' && it.good_ms)?.bucket;
     if (filled && optional?.hasBackup === false) {

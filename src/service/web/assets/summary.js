@@ -23,7 +23,7 @@ const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
 let [listing, data, sites] = [null, null, null];
 /** @type {?import('./inventory.js').Backup[]} Known only to the owner. */
 let backups = null;
-/** The problems at the last load. A backup's state changes with them. */
+/** The codes of the problems with which a backup's state changes. */
 let problems = '';
 
 export function start() {
@@ -31,15 +31,15 @@ export function start() {
 }
 
 export async function load() {
-  [listing, data, sites, backups] = await Promise.all([poll('_list_objects'), dataState(), poll('_get_sites'), owner.rules() ? inventory.list().catch(() => backups) : null]);
+  [listing, data, sites, backups] = await Promise.all([poll('_list_objects'), dataState(), poll('_get_sites'), owner.rules() ? inventory.polled().then((it) => it ?? backups) : null]);
   show();
 }
 
-/** @param {{problems: string[]}} health */
+/** @param {{alerts?: {code: string}[]}} health */
 export function follow(health) {
   const before = problems;
-  problems = JSON.stringify(health.problems);
-  if (before && before !== problems && router.isShown('overview')) load();
+  problems = JSON.stringify((health.alerts ?? []).map((it) => it.code).filter((code) => /^(backup|key)_/.test(code)));
+  if (before && before !== problems && owner.rules() && router.isShown('overview')) load();
 }
 
 /** @type {() => string[]} Those that are no backup. */
