@@ -194,6 +194,7 @@ impl S3Call {
 
     pub(super) async fn notify_written(&self, name: &ObjectName, committed: &Committed) {
         let (object, version) = (Some(&committed.object), committed.version);
+        self.service.note_upload(&self.access_key, name);
         self.service.notify_object(name, object, version).await;
     }
 

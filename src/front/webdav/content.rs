@@ -104,6 +104,8 @@ impl DavCall {
             .objects
             .put(&name, uploaded.written, attributes, &condition)
             .await?;
+        let key = self.access_key.as_deref();
+        key.inspect(|it| self.service.note_upload(it, &name));
         self.service
             .notify_object(&name, Some(&put.object), put.version)
             .await;

@@ -101,7 +101,7 @@ impl Backups<'_> {
         }
     }
 
-    /// Records that an S3 key writes to a bucket.
+    /// Records that an S3 key has uploaded a file to a bucket.
     pub(crate) fn note_writer(&self, access_key: &str, bucket: &BucketName) {
         let mut writers = lock(&self.state.writers);
         if writers

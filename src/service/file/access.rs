@@ -108,12 +108,15 @@ impl Service {
             _ if key.scope < needed => {
                 Err("this S3 key may only read; create another with `roundel key s3`".into())
             }
-            _ => {
-                if let Some(bucket) = bucket.filter(|_| needed >= Scope::Write) {
-                    self.backups().note_writer(access_key, bucket);
-                }
-                Ok(())
-            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Records that a client has uploaded a file with an S3 key.
+    pub fn note_upload(&self, access_key: &str, name: &ObjectName) {
+        // restic also writes a lock to restore.
+        if !name.key().starts_with("locks/") && self.s3_key(access_key).is_some() {
+            self.backups().note_writer(access_key, name.bucket());
         }
     }
 

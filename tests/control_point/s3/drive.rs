@@ -169,6 +169,25 @@ fn programs_that_a_private_ring_refuses_are_reported_by_their_key() {
 }
 
 #[test]
+fn restic_backup_stops_with_its_key_and_a_restore_does_not_resume_it() {
+    let lab = Site::lab("restic-stopped");
+    Site::start(&lab, "").run(&script(
+        r#"shows() {
+            for _ in $(seq 30); do roundel status | grep "^Backups .*$1" && return; sleep 1; done
+            roundel status; exit 1
+        }
+        export RESTIC_REPOSITORY=s3:$AWS_ENDPOINT_URL/plain RESTIC_PASSWORD=secret
+        echo x >x; restic init; restic --no-cache backup x
+        shows 'Not verified'; sleep 3
+        roundel key s3 --remove "$user" 2>&1 | grep 'backup of plain used this key'
+        eval "$(roundel key s3)"
+        restic --no-cache restore latest --target back; sleep 3
+        shows Stopped; roundel status | grep 'The backup of plain has stopped'
+        restic --no-cache backup x; shows 'Not verified'"#,
+    ));
+}
+
+#[test]
 fn lftp_a_mac_and_an_extension_get_what_they_mean() {
     let lab = Site::lab("dav-apps");
     Site::start(&lab, "").run(&script(

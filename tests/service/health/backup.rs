@@ -217,7 +217,13 @@ fn program_without_reports_stops_with_the_last_key_that_has_written() {
             assert_state(state, &[]).await;
             revoke(second["access_key"].as_str().unwrap()).await;
             // A key that merely could write changes nothing.
-            credential::send(FIRST, "PROPFIND /dav/private/", &unused, true).await;
+            for line in [
+                "PROPFIND /dav/private/",
+                "DELETE /dav/private/a",
+                "PUT /dav/private/a/b",
+            ] {
+                credential::send(FIRST, line, &unused, true).await;
+            }
             insist(0, "make_s3_key", json!(["write"])).await;
             assert_state("stopped", &["backup_stopped"]).await;
             write(FIRST, &unused).await;

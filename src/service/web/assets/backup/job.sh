@@ -83,7 +83,7 @@ probe() {
     case $(LC_ALL=C sed -n 's/.*<Code>\([A-Za-z]*\)<.*/\1/p' answer) in
     InvalidAccessKeyId) reason="The ring at $1 does not know this computer's key. Away from home, that may be somebody else's ring. At home, the backup was retired or taken over, or its key was revoked: set it up again or restore it on the web page, or end it with: ~/$run remove" ;;
     RequestTimeTooSkewed) reason="A clock is wrong. This computer has $(date -u '+%F %H:%M') UTC, and the ring $(sed -n 's/.*<ServerTime>\(.\{10\}\)T\(.....\).*/\1 \2/p' answer). Correct the wrong one." ;;
-    NoSuchBucket | NoSuchKey) reason="The ring at $1 no longer has this backup. Choose Back up this computer on its web page. Only if the backup gets a new name there, end this one with: ~/$run remove" ;;
+    NoSuchBucket | NoSuchKey) reason="The ring at $1 no longer has this backup. Choose Back up this computer on its web page. Only if the backup gets a new name, retire the old one there, and end this job with: ~/$run remove" ;;
     *)
         opens "$host" 2>opened && return
         reason="restic cannot open the backup at $1: $(grep -m 1 . opened || echo 'no answer')."
