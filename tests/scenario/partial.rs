@@ -10,6 +10,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
 use roundel_base::member::RingMode;
+use roundel_security::hex;
 
 /// Whether the pointers of `boards` form one ring, each knows its neighbourhood, and none is
 /// joining or leaving.
@@ -57,10 +58,13 @@ fn wait_ideal(world: &mut World, boards: &[usize], time_max: Duration) {
 }
 
 fn formed(count: usize) -> (World, Vec<usize>) {
-    let mut world = World::new(count);
+    form(World::new(count))
+}
+
+fn form(mut world: World) -> (World, Vec<usize>) {
     world.ring_mode = RingMode::Partial;
     world.start_all();
-    let all: Vec<usize> = (0..count).collect();
+    let all: Vec<usize> = (0..world.nodes.len()).collect();
     wait_ideal(&mut world, &all, SECOND * 60);
     (world, all)
 }
@@ -307,7 +311,10 @@ fn separately_founded_rings_merge_and_an_idle_ring_writes_nothing() {
 
 #[test]
 fn neighbours_with_different_rosters_exchange_them_rarely() {
-    let (mut world, all) = formed(24);
+    // The positions of the boards decide how many fingers each must look up, so they are fixed.
+    let lines = include_str!("../sim/identity.txt").lines().take(24);
+    let keys = lines.map(|line| hex::decode_all(line).expect("an identity is hex"));
+    let (mut world, all) = form(World::with_keys(&Vec::from_iter(keys)));
     put_many(&mut world, &all, 60);
     world.run_for(SECOND * 20);
     world.sent.clear();
@@ -317,6 +324,7 @@ fn neighbours_with_different_rosters_exchange_them_rarely() {
     let bytes_of = |kind: u8| world.sent.get(&kind).copied().unwrap_or_default();
     let calls = bytes_of(0x13) / all.len() / 60;
     let replies = bytes_of(0x14) / all.len() / 60;
+    println!("{calls} bytes of calls and {replies} of replies, a board and second");
     assert!(calls < 500, "{calls} bytes of calls a board and second");
     assert!(
         replies < 5_000,
