@@ -60,7 +60,7 @@ pub async fn run(service: Service) {
         let is_due = due.is_some_and(|it| it <= now());
         lock(&state.pending).needs_all |= is_changed || is_due;
         if backups.has_work() && service.check_confirmed().is_ok() {
-            service.sleep(SETTLE_TIME).await;
+            backups.settle().await;
             let is_done = Box::pin(backups.work()).await.is_ok();
             let is_new = std::mem::take(&mut lock(&state.pending).has_new_members);
             let has_records = !service.settings().list::<Record>().is_empty();
@@ -149,6 +149,19 @@ impl Backups<'_> {
         let keys = keys.map(|it| it.access_key);
         let names = Vec::from_iter(keys.chain(self.service.notifier().expected_buckets()));
         std::mem::replace(last, names) != *last
+    }
+
+    /// Waits before a reading. A board that joins is refilled more slowly after each read, so a
+    /// short refill may end first.
+    async fn settle(&self) {
+        for _ in 0..SECOND_READING.as_secs() / SETTLE_TIME.as_secs() {
+            self.service.sleep(SETTLE_TIME).await;
+            let overview = self.service.overview().await;
+            let mut members = overview.iter().flat_map(|it| &it.members);
+            if !members.any(|it| it.alive && it.standing == Standing::Joining) {
+                return;
+            }
+        }
     }
 
     fn has_work(&self) -> bool {

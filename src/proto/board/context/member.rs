@@ -19,6 +19,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact, Entry, RingMode, Standing};
 use roundel_base::object::extents_of;
+use roundel_base::object::key::is_block;
 use roundel_base::store::{Batch, Change};
 use roundel_base::version::Version;
 use roundel_wire::peer::{PlacementDigest, RosterDigest};
@@ -146,6 +147,8 @@ impl Context {
             .is_none_or(|it| it.is_empty())
         {
             self.pace.note_small_write(self.now.time);
+        } else if !is_block(&item.key) {
+            self.pace.note_record(self.now.time);
         }
         Batch {
             changes: vec![Change::Merge(item)],

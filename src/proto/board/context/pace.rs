@@ -23,6 +23,7 @@ pub(in crate::board) struct Pacer {
     /// `None` while there are no clients.
     pace: Option<Pace>,
     last_client: Option<Time>,
+    last_record: Option<Time>,
     last_small_write: Option<Time>,
 }
 
@@ -38,10 +39,16 @@ impl Pacer {
         self.last_client.is_some_and(recent)
     }
 
-    /// Returns whether no client has used this board since `start`, or for a long time.
+    /// Returns whether nothing was written since `start`, or for a long time. Reads do not count
+    /// once they have ended: they wait for no sync, and the board's own upkeep makes some.
     pub(in crate::board) fn is_idle_since(&self, now: Time, start: Time) -> bool {
-        let last = self.last_client.max(self.last_small_write);
+        let last = self.last_record.max(self.last_small_write);
         last.is_none_or(|at| at < start || now.since(at) >= IDLE_TIME) && !self.has_clients(now)
+    }
+
+    /// Records the write of a file's record, with which an upload ends.
+    pub(in crate::board) fn note_record(&mut self, now: Time) {
+        self.last_record = Some(now);
     }
 
     /// Records a write that is no part of an upload.
@@ -133,6 +140,18 @@ mod tests {
             pace.block_writes_max(Time(0) + SMALL_WRITE_TIME),
             limit::BLOCK_WRITES_MAX
         );
+    }
+
+    #[test]
+    fn a_write_keeps_a_refill_from_being_idle_and_a_past_read_does_not() {
+        let (mut pace, start) = (Pacer::default(), Time(0));
+        let later = start + 2 * limit::HANDOVER_CLIENT_TIME;
+        pace.note_client(start);
+        assert!(!pace.is_idle_since(start, start));
+        assert!(pace.is_idle_since(later, start));
+        pace.note_record(start);
+        assert!(!pace.is_idle_since(later, start));
+        assert!(pace.is_idle_since(start + IDLE_TIME, start));
     }
 
     #[test]
