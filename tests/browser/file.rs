@@ -351,17 +351,39 @@ fn connect_backup_programs(browser: &Browser, local: &Path) {
     browser.fill("#field-bucket", "papers");
     browser.click("#field-program [value=rclone]");
     lines.extend(create(browser, "files-rclone"));
-    let lines = lines.join(" && ");
     write(local, "Documents/letter", "Dear");
-    let (is_done, printed) = shell(&format!(
-        "cd {0} && export HOME={0} RCLONE_CONFIG={0}/rclone.conf RESTIC_PASSWORD=secret && \
-         unset AWS_CA_BUNDLE && ({lines} && rclone ls roundel:papers)",
-        local.display()
-    ));
-    assert!(is_done, "{printed}");
-    for text in ["created restic repository", "4 Documents/letter"] {
-        assert!(printed.contains(text), "{printed}");
+    let paste = |lines: &[String]| {
+        let (is_done, printed) = shell(&format!(
+            "cd {0} && export HOME={0} RCLONE_CONFIG={0}/rclone.conf RESTIC_PASSWORD=secret && \
+             unset AWS_CA_BUNDLE && ({1} && rclone ls roundel-papers:papers)",
+            local.display(),
+            lines.join(" && ")
+        ));
+        assert!(
+            is_done && printed.contains("4 Documents/letter"),
+            "{printed}"
+        );
+        printed
+    };
+    assert!(paste(&lines).contains("created restic repository"));
+    // For a bucket with files, the commands only read.
+    for (bucket, program) in [("backup", "restic"), ("papers", "rclone")] {
+        browser.click("#file-connect");
+        browser.fill("#field-name", &format!("another-{program}"));
+        browser.fill("#field-bucket", bucket);
+        browser.click(&format!("#field-program [value={program}]"));
+        let lines = create(browser, "files-another-key");
+        assert!(!lines[1].contains("init") && !lines[1].contains("copy"));
+        paste(&lines);
     }
+    browser.click("#file-connect");
+    browser.fill("#field-name", "reader");
+    browser.fill("#field-bucket", "papers");
+    browser.click("#field-program [value=rclone]");
+    browser.click("#field-scope [value=read]");
+    paste(&create(browser, "files-another-key"));
+    // The remote that may write is still there.
+    paste(&["rclone touch roundel-papers:papers/new".to_owned()]);
     browser.run("location.hash = '#/files/photos/'");
 }
 
@@ -406,8 +428,8 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
         press(&browser, "Revoke laptop");
         answer(&browser, "Revoke laptop?", "#sure-go");
         browser.wait(
-            "one key",
-            "document.querySelectorAll('#s3-rows li').length === 1",
+            "four keys",
+            "document.querySelectorAll('#s3-rows li').length === 4",
         );
         browser.go("overview");
         browser.wait_for_text("#summary-backups", "4 B in 1 file");

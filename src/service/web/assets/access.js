@@ -145,8 +145,9 @@ export async function makeBackupKey(bucket, scope) {
 /**
  * Creates an S3 key, and shows the commands that connect restic and rclone with it.
  * @param {string} proposed The bucket that the form proposes. Empty for all buckets.
+ * @param {string} [proposedProgram]
  */
-export function newS3Key(proposed) {
+export function newS3Key(proposed, proposedProgram = 'restic') {
   const keep = retention.keepField();
   // Without a cluster key there are no S3 keys, and boards accept a fixed pair instead.
   const isKeyed = owner.current().access === 'keyed';
@@ -159,7 +160,7 @@ export function newS3Key(proposed) {
     fields: [{ ...NAME, when },
       { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: proposed, isOptional: true, hint: `It is created if it does not exist.${isKeyed ? ' Leave this empty to allow all buckets.' : ''}` },
       { name: 'scope', label: 'Allowed to', options: SCOPES.slice(0, 2), when },
-      { name: 'program', label: 'Program', options: PROGRAMS, hint: 'Give each program a bucket of its own.' },
+      { name: 'program', label: 'Program', options: PROGRAMS, value: proposedProgram, hint: 'Give each program a bucket of its own.' },
       { ...notify.daysField(proposed ? 3 : ''), when: canWatch },
       { ...keep, when: (values) => values.bucket !== '' && values.scope === 'write' && keep.when?.(values) === true }],
     async submit(values) {
@@ -171,10 +172,12 @@ export function newS3Key(proposed) {
       if (bucket) await call('_set_bucket', { bucket });
       if (bucket && scope === 'write') await retention.apply(values);
       if (days && canWatch(values)) await notify.expect(bucket, days);
+      const hasFiles = Boolean(bucket) && (await call('_list_objects', { bucket, delimiter: '', limit: 1 })).objects.length > 0;
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
       reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [
         isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'These commands work until the ring gets a cluster key.',
-        ...s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope === 'read', program),
+        ...s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope, hasFiles, program),
+        ...hasFiles && scope === 'write' ? [`${bucket} has files already, so the last line only lists it. Run your own backup command with ${program === 'restic' ? 'this key' : `the remote roundel-${bucket}`}. A stopped backup is reported until it uploads something new.`] : [],
         failover.advice()]);
       load();
     },
@@ -193,17 +196,21 @@ export async function isRestic(bucket, folder = '') {
 /**
  * @param {{access_key: string, secret_key: string}} key
  * @param {string} bucket
- * @param {boolean} isRead
+ * @param {string} scope
+ * @param {boolean} hasFiles The example then only reads.
  * @param {string} program
  */
-function s3Commands({ access_key: access, secret_key: secret }, bucket, isRead, program) {
+function s3Commands({ access_key: access, secret_key: secret }, bucket, scope, hasFiles, program) {
+  const isRead = scope === 'read' || hasFiles;
   const [restic, rclone] = isPrivateRing() ? ['restic --insecure-tls', 'rclone --no-check-certificate'] : ['restic', 'rclone'];
+  // A remote holds one key, and a second remote of the same name would replace it.
+  const remote = `roundel-${bucket}${scope === 'read' ? '-read' : ''}`;
   return program === 'restic' ? ['With restic. The first line also sets up other S3 programs:',
     copyable(`export AWS_ACCESS_KEY_ID=${access} AWS_SECRET_ACCESS_KEY=${secret} AWS_DEFAULT_REGION=roundel AWS_ENDPOINT_URL=${origin()}`),
     copyable(`${restic} -r "s3:$AWS_ENDPOINT_URL/${bucket}" ${isRead ? '--no-lock snapshots' : 'init'}`),
   ] : ['With rclone:',
-    copyable(`rclone config create roundel s3 provider Other endpoint ${origin()} access_key_id ${access} secret_access_key ${secret}`),
-    copyable(`${rclone} ${isRead ? `ls roundel:${bucket}` : `copy Documents roundel:${bucket}/Documents`}`)];
+    copyable(`rclone config create ${remote} s3 provider Other endpoint ${origin()} access_key_id ${access} secret_access_key ${secret}`),
+    copyable(`${rclone} ${isRead ? `lsf ${remote}:${bucket}` : `copy Documents ${remote}:${bucket}/Documents`}`)];
 }
 
 function newToken() {

@@ -24,7 +24,7 @@ const REFRESH_MS = 5000;
 const JOB_WITH_MODES = 2;
 /** @type {Record<string, string>} */
 const NOTES = {
-  stopped: 'The ring does not have this backup’s S3 key. Set it up again, or retire it if it is no longer needed. What was backed up is kept.',
+  stopped: 'The ring does not have this backup’s S3 key. Set it up again, or retire it if it is no longer needed. What was backed up is kept. If its program has a new key already, this ends when that uploads something new.',
   refused: 'The ring refuses this backup’s program. The Overview says why.',
   retired: 'No computer is backed up here any more, and you are not warned of that. What was backed up is kept.',
   copy: 'This is the off-site copy of another ring’s backup. That ring looks after it.',
@@ -126,13 +126,18 @@ const command = ({ system }, bucket, mode) => copyable(commandOf(system === 'Win
 const pasting = (job, bucket, mode) => [`On that computer, paste this into ${job.system === 'Windows' ? 'PowerShell' : 'a terminal'}:`, command(job, bucket, mode)];
 
 /**
- * Gives a backup a new key. An empty bucket may be waiting for a computer or for a phone.
+ * Gives a backup a new key. Only a job says what writes to a bucket, so the owner is asked otherwise.
  * @param {string} bucket
  */
 export async function renew(bucket) {
   const backup = await inventory.find(bucket);
+  const connect = () => access.newS3Key(bucket, backup?.kind === 'restic' ? 'restic' : 'rclone');
+  if (backup?.kind === 'restic' && backup.state === 'stopped') {
+    return ask(`Set up ${bucket}`, ['Give your backup program a new key. Or let the daily job of this page take the backup over.'], 'New key',
+      connect, ['The daily job', () => computer.backUp(bucket)]);
+  }
   if (backup?.kind !== 'files') return computer.backUp(bucket);
-  if (backup.files) return drive.backUpPhone(bucket);
+  if (backup.files) return ask(`Set up ${bucket}`, ['What writes this backup?'], 'A phone', () => drive.backUpPhone(bucket), ['rclone or another program', connect]);
   return ask(`Set up ${bucket}`, ['Nothing has arrived here yet. What is this backup for?'], 'A computer',
     () => computer.backUp(bucket), ['A phone or an app', () => drive.backUpPhone(bucket)]);
 }

@@ -85,7 +85,7 @@ export async function backUpPhone(known) {
       reveal('Back up a phone', ['On the phone, install an app that uploads photos by WebDAV, such as PhotoSync (iPhone and Android) or FolderSync (Android). Choose WebDAV as its target, and enter:',
         copyable(`${urlFor('app', true)}${bucket}/`), 'User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key),
         'The certificate is self-signed, so tell the app to accept it. Switch on its automatic upload for your home Wi-Fi. Let it only upload: if it syncs, a photo that you delete on the phone is deleted here too.',
-        ...known ? ['Once that works, revoke the earlier key under Access.'] : [], failover.advice()]);
+        ...known ? ['Once that works, revoke the earlier key, if Access still lists it.'] : [], failover.advice()]);
     },
   });
 }
