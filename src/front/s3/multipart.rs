@@ -110,6 +110,7 @@ impl S3Call {
         let wanted = condition(request.condition);
         let committed = objects.complete(name, assembly, (md5, sum), &wanted);
         let committed = committed.await.map_err(failed)?;
+        self.service.note_upload(&self.access_key, name);
         self.notify_written(name, &committed).await;
         let answer = self.completed(name, &committed.object);
         Ok(self.acknowledge(answer, name, &committed).await)

@@ -65,6 +65,7 @@ impl S3Call {
         let algorithm = self.payload.algorithm;
         let uploaded = self.store_body(algorithm, false).await?;
         let committed = self.commit(name, uploaded, metadata, wanted).await?;
+        self.service.note_upload(&self.access_key, name);
         let object = &committed.object;
         let mut answer = StreamAnswer::empty(200).with("etag", quoted_etag(&object.etag()));
         set_checksum(&mut answer, object.checksum.as_ref(), Some(1));
@@ -194,7 +195,6 @@ impl S3Call {
 
     pub(super) async fn notify_written(&self, name: &ObjectName, committed: &Committed) {
         let (object, version) = (Some(&committed.object), committed.version);
-        self.service.note_upload(&self.access_key, name);
         self.service.notify_object(name, object, version).await;
     }
 

@@ -19,6 +19,7 @@ use roundel_security::hmac::{self, MacKey, Tag};
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::form;
 
+use super::total::is_sign_of_backup;
 use crate::Service;
 use crate::call::Denial;
 use crate::health::problem::Refusal;
@@ -114,8 +115,7 @@ impl Service {
 
     /// Records that a client has uploaded a file with an S3 key.
     pub fn note_upload(&self, access_key: &str, name: &ObjectName) {
-        // restic also writes a lock to restore.
-        if !name.key().starts_with("locks/") && self.s3_key(access_key).is_some() {
+        if is_sign_of_backup(name.key()) && self.s3_key(access_key).is_some() {
             self.backups().note_writer(access_key, name.bucket());
         }
     }

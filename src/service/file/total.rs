@@ -37,8 +37,8 @@ impl Total {
             ..ListRequest::first(limit::PAGE_ITEMS_MAX)
         };
         let entry = |key: &str, object: Object| {
-            let counts =
-                !is_intermediate(key) && object.time_ms <= now_ms.saturating_add(SKEW_MS_MAX);
+            let is_final = is_sign_of_backup(key) && !key.ends_with(".partial");
+            let counts = is_final && object.time_ms <= now_ms.saturating_add(SKEW_MS_MAX);
             (object.size(), counts.then_some(object.time_ms))
         };
         let page = objects.list_with(bucket, &request, entry).await?;
@@ -52,16 +52,18 @@ impl Total {
     }
 }
 
-/// Returns whether a backup program writes this file even if the backup then fails. It ends with a
-/// file of another kind, such as restic's in `snapshots`.
-fn is_intermediate(key: &str) -> bool {
+/// Returns whether the upload of this file shows that a backup has arrived. The files that a backup
+/// program writes before its last one do not, nor do those of a file manager.
+pub(super) fn is_sign_of_backup(key: &str) -> bool {
     let mut parts = key.rsplit('/');
     let [name, folder, parent] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let is_hash = |text: &str| text.len() >= 32 && text.bytes().all(|it| it.is_ascii_hexdigit());
     let is_content = matches!(folder, "index" | "keys") || matches!(parent, "data" | "chunks");
     let restic = folder == "locks" || name == "config" || (is_content && is_hash(name));
     let duplicati = name.contains(".dblock.") || name.contains(".dindex.");
-    restic || duplicati || key == JOB_REPORT || name.ends_with(".partial")
+    let file_manager =
+        name.starts_with("._") || matches!(name, ".DS_Store" | "Thumbs.db" | "desktop.ini");
+    !(restic || duplicati || file_manager || key == JOB_REPORT)
 }
 
 #[cfg(test)]
@@ -70,7 +72,7 @@ mod tests {
 
     #[test]
     fn only_the_last_file_of_a_backup_counts() {
-        let is = |key: &str| is_intermediate(&key.replace('#', &"0a".repeat(32)));
+        let is = |key: &str| is_sign_of_backup(&key.replace('#', &"0a".repeat(32)));
         let parts = [
             "data/0a/#",
             "pc/index/#",
@@ -78,8 +80,9 @@ mod tests {
             "locks/#",
             "chunks/0a/#",
             "b.dblock.zip",
+            "trip/.DS_Store",
         ];
-        assert!(parts.into_iter().all(is));
+        assert!(!parts.into_iter().any(is));
         let ends = [
             "pc/snapshots/#",
             "snapshots/pc/7",
@@ -87,6 +90,6 @@ mod tests {
             "data/26/a.jpg",
             "index/a",
         ];
-        assert!(!ends.into_iter().any(is));
+        assert!(ends.into_iter().all(is));
     }
 }

@@ -180,8 +180,9 @@ fn restic_backup_stops_with_its_key_and_a_restore_does_not_resume_it() {
         echo x >x; restic init; restic --no-cache backup x
         shows 'Not verified'; sleep 3
         roundel key s3 --remove "$user" 2>&1 | grep 'backup of plain used this key'
-        eval "$(roundel key s3)"
-        restic --no-cache restore latest --target back; sleep 3
+        eval "$(roundel key s3)"; user=$AWS_ACCESS_KEY_ID password=$AWS_SECRET_ACCESS_KEY
+        restic --no-cache restore latest --target back; restic --no-cache rebuild-index
+        test "$(status -T x "$dav/plain/.DS_Store")" = 201; sleep 3
         shows Stopped; roundel status | grep 'The backup of plain has stopped'
         restic --no-cache backup x; shows 'Not verified'"#,
     ));
