@@ -58,10 +58,11 @@ fn wait_ideal(world: &mut World, boards: &[usize], time_max: Duration) {
 }
 
 fn formed(count: usize) -> (World, Vec<usize>) {
-    form(World::new(count))
+    start_ring(World::new(count))
 }
 
-fn form(mut world: World) -> (World, Vec<usize>) {
+/// Starts all boards, and waits until they form one ring.
+fn start_ring(mut world: World) -> (World, Vec<usize>) {
     world.ring_mode = RingMode::Partial;
     world.start_all();
     let all: Vec<usize> = (0..world.nodes.len()).collect();
@@ -314,7 +315,7 @@ fn neighbours_with_different_rosters_exchange_them_rarely() {
     // The positions of the boards decide how many fingers each must look up, so they are fixed.
     let lines = include_str!("../sim/identity.txt").lines().take(24);
     let keys = lines.map(|line| hex::decode_all(line).expect("an identity is hex"));
-    let (mut world, all) = form(World::with_keys(&Vec::from_iter(keys)));
+    let (mut world, all) = start_ring(World::with_keys(&Vec::from_iter(keys)));
     put_many(&mut world, &all, 60);
     world.run_for(SECOND * 20);
     world.sent.clear();
