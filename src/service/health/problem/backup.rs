@@ -110,8 +110,8 @@ impl Backup {
                     format!("The backup of {bucket} has stopped"),
                     "Set it up again under Backups on the web page, or retire it there.",
                     "The ring does not have its S3 key: that was revoked, or belongs to another \
-                     ring. The earlier backups are kept in either case. If its program has a new key \
-                     already, this ends when that uploads something new.",
+                     ring. The earlier backups are kept in either case. If its program has a new \
+                     key already, this ends when that uploads something new.",
                 );
                 let key = format!("{}{bucket}", Backup::STOPPED_PREFIX);
                 Alert::new("backup_stopped", K::BackupStopped, key, wording)
