@@ -383,7 +383,7 @@ fn connect_backup_programs(browser: &Browser, local: &Path) {
     browser.click("#field-scope [value=read]");
     paste(&create(browser, "files-another-key"));
     // The remote that may write is still there.
-    paste(&["rclone touch roundel-papers:papers/new".to_owned()]);
+    paste(&["touch", "deletefile"].map(|it| format!("rclone {it} roundel-papers:papers/new")));
     browser.run("location.hash = '#/files/photos/'");
 }
 
