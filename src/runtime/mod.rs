@@ -2,6 +2,7 @@
 
 pub mod alarm;
 pub mod allocator;
+pub mod background;
 pub mod block_pool;
 pub mod certificate;
 pub mod client;

@@ -176,12 +176,48 @@ struct Change {
     new_password: String,
 }
 
+/// One login of the owner.
+#[derive(Clone, PartialEq, Eq)]
+pub struct OwnerSession(Token);
+
+impl OwnerSession {
+    /// Returns whether the login is still valid, and extends it.
+    pub fn is_live(&self, service: &Service) -> bool {
+        service.env().owner.is_in_session(&self.0) || service.failover().is_in_session(&self.0)
+    }
+}
+
 impl Service {
+    /// Returns the login to which a request belongs. No token or key stands in for it.
+    ///
+    /// # Errors
+    /// 401 with the next step.
+    pub fn owner_session(&self, request: &Request) -> Result<OwnerSession, Refusal> {
+        let fields = (request.fields.as_ref()).or_else(|error| refuse(400, error.to_string()))?;
+        self.live_session(request, fields).map_or_else(
+            || {
+                refuse(
+                    401,
+                    format!(
+                        "only the owner may do this; log in at {}",
+                        https_url(request, fields)
+                    ),
+                )
+            },
+            Ok,
+        )
+    }
+
     /// Returns whether the request belongs to a session of the owner.
     pub(super) fn is_owner(&self, request: &Request, fields: &Fields) -> bool {
-        let is_live =
-            |it| self.env().owner.is_in_session(&it) || self.failover().is_in_session(&it);
-        session_tokens(request, fields).into_iter().any(is_live)
+        self.live_session(request, fields).is_some()
+    }
+
+    fn live_session(&self, request: &Request, fields: &Fields) -> Option<OwnerSession> {
+        let mut sessions = session_tokens(request, fields)
+            .into_iter()
+            .map(OwnerSession);
+        sessions.find(|it| it.is_live(self))
     }
 
     /// Handles one of the owner's paths. Returns `None` for any other path.

@@ -112,6 +112,11 @@ pub fn count_http(udp: bool, status: u16) {
     count_response(TRANSPORTS[usize::from(udp)], status);
 }
 
+/// Returns the number of responses to clients so far.
+pub fn responses() -> u64 {
+    lock(&RESPONSES.counts).values().sum()
+}
+
 /// Counts a response to a ZeroMQ client, under the equivalent HTTP status.
 pub fn count_zmq(status: u16) {
     count_response(TRANSPORTS[2], status);

@@ -138,7 +138,7 @@ impl Archive {
                 size: object.size(),
                 time_ms: object.modified_ms(),
                 offset: self.offset,
-                crc: 0,
+                ..Member::default()
             };
             let (header, transfer) = (member.header(), Some(self.transfer.clone()));
             let download = Download::new(&self.service, &name, &object, 0..member.size, transfer);

@@ -35,7 +35,7 @@ mod survivor;
 mod total;
 mod transfer;
 mod upload;
-mod zip;
+pub mod zip;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -57,7 +57,8 @@ pub(crate) use history::{Histories, parse_version};
 pub use history::{exact_time, run as keep_histories};
 pub use slot::Transfer;
 pub use survivor::Fallback;
-pub(crate) use total::{JOB_REPORT, Total};
+pub use total::JOB_REPORT;
+pub(crate) use total::Total;
 pub(crate) use upload::stored_headers;
 pub use upload::{UploadPlan, Uploaded, has_condition, write_condition};
 

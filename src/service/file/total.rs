@@ -7,7 +7,7 @@ use roundel_base::object::{BucketName, Object};
 use roundel_proto::object::{ListRequest, ObjectError, Objects, Ring};
 
 /// The key under which a computer's backup job reports its result, good or not.
-pub(crate) const JOB_REPORT: &str = "roundel-report.txt";
+pub const JOB_REPORT: &str = "roundel-report.txt";
 /// A file that is dated later than this after now was written under a wrong clock.
 const SKEW_MS_MAX: u64 = 3_600_000;
 

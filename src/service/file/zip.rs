@@ -12,33 +12,44 @@ const OVERFLOW: u64 = u32::MAX as u64;
 const FLAGS: u16 = 1 << 3 | 1 << 11;
 /// Version 4.5, on Unix.
 const MADE_BY: u16 = 3 << 8 | 45;
-/// 1980 to 2037, which both kinds of timestamp can hold.
-const SECONDS: (u64, u64) = (315_532_800, 2_145_916_799);
+/// The years 1980 to 2037. The extended timestamp also holds those from 1970.
+const DOS_SECONDS: (u64, u64) = (315_532_800, 2_145_916_799);
 
 /// A file in an archive.
 #[derive(Debug, Default)]
-pub(super) struct Member {
-    pub(super) name: String,
-    pub(super) size: u64,
-    pub(super) time_ms: u64,
+pub struct Member {
+    /// Its path. That of a folder ends with a slash.
+    pub name: String,
+    /// The length of its content.
+    pub size: u64,
+    /// Its last change, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The same on the reader's clock, for programs that know no time zones. UTC by default.
+    pub local_ms: Option<u64>,
+    /// Its type and permissions on Unix, unless it is a plain file or folder.
+    pub mode: Option<u16>,
     /// The position of its header.
-    pub(super) offset: u64,
-    pub(super) crc: u32,
+    pub offset: u64,
+    /// The CRC-32 of its content.
+    pub crc: u32,
 }
 
 impl Member {
-    pub(super) fn header(&self) -> Vec<u8> {
+    /// Returns the record before the content.
+    pub fn header(&self) -> Vec<u8> {
         let mut out = b"PK\x03\x04".to_vec();
         let extra = self.put_fields(&mut out, &[self.size; 2]);
         [&out, self.name.as_bytes(), &extra].concat()
     }
 
-    pub(super) fn descriptor(&self) -> Vec<u8> {
+    /// Returns the record after the content.
+    pub fn descriptor(&self) -> Vec<u8> {
         let size = &self.size.to_le_bytes()[..if self.size < OVERFLOW { 4 } else { 8 }];
         [b"PK\x07\x08", &self.crc.to_le_bytes(), size, size].concat()
     }
 
-    pub(super) fn directory_entry(&self) -> Vec<u8> {
+    /// Returns its record in the directory.
+    pub fn directory_entry(&self) -> Vec<u8> {
         let mut out = b"PK\x01\x02".to_vec();
         out.put_u16_le(MADE_BY);
         let extra = self.put_fields(&mut out, &[self.size, self.size, self.offset]);
@@ -48,16 +59,17 @@ impl Member {
         } else {
             0o100_644
         };
-        out.put_u32_le(mode << 16);
+        out.put_u32_le(u32::from(self.mode.unwrap_or(mode)) << 16);
         out.put_u32_le(self.offset.min(OVERFLOW) as u32);
         [&out, self.name.as_bytes(), &extra].concat()
     }
 
     /// Writes the fields that both headers share, and returns the extra field for `numbers`.
     fn put_fields(&self, out: &mut Vec<u8>, numbers: &[u64]) -> Vec<u8> {
-        let seconds = (self.time_ms / 1_000).clamp(SECONDS.0, SECONDS.1);
+        let local_s = self.local_ms.unwrap_or(self.time_ms) / 1_000;
+        let local_s = local_s.clamp(DOS_SECONDS.0, DOS_SECONDS.1);
         let mut extra = b"UT\x05\x00\x01".to_vec();
-        extra.put_u32_le(seconds as u32);
+        extra.put_u32_le((self.time_ms / 1_000).min(i32::MAX as u64) as u32);
         let large = Vec::from_iter(numbers.iter().filter(|it| **it >= OVERFLOW));
         if !large.is_empty() {
             extra.extend([1, 0, 8 * large.len() as u8, 0]);
@@ -67,7 +79,7 @@ impl Member {
         out.extend([version, FLAGS, 0].map(u16::to_le_bytes).concat());
         let size = self.size.min(OVERFLOW) as u32;
         out.extend(
-            [dos_time(seconds), self.crc, size, size]
+            [dos_time(local_s), self.crc, size, size]
                 .map(u32::to_le_bytes)
                 .concat(),
         );
@@ -78,7 +90,7 @@ impl Member {
 }
 
 /// Returns the records after a directory of `count` entries that spans `start..end`.
-pub(super) fn trailer(count: u64, start: u64, end: u64) -> Vec<u8> {
+pub fn trailer(count: u64, start: u64, end: u64) -> Vec<u8> {
     let mut out = Vec::new();
     if count >= 0xffff || end >= OVERFLOW {
         out.extend(b"PK\x06\x06");
@@ -95,14 +107,14 @@ pub(super) fn trailer(count: u64, start: u64, end: u64) -> Vec<u8> {
     }
     out.extend(b"PK\x05\x06\0\0\0\0");
     out.extend((count.min(0xffff) as u16).to_le_bytes().repeat(2));
-    out.put_u32_le((end - start) as u32);
+    out.put_u32_le((end - start).min(OVERFLOW) as u32);
     out.put_u32_le(start.min(OVERFLOW) as u32);
     out.put_u16_le(0);
     out
 }
 
 /// Returns a name that stays inside the folder into which the archive is unpacked.
-pub(super) fn safe_name(key: &str, size: u64) -> String {
+pub fn safe_name(key: &str, size: u64) -> String {
     let folder = key.strip_suffix('/').filter(|_| size == 0);
     let segments = folder
         .unwrap_or(key)
