@@ -8,6 +8,7 @@
 //! | Front end | Offers |
 //! |---|---|
 //! | [`s3`](roundel_s3), [`webdav`](roundel_webdav) | files, to backup programs and as a drive |
+//! | [`restic`](roundel_restic) | the files inside a backup, to the web page |
 //! | [`media`](roundel_media) | public files, to televisions |
 //! | [`etcd`](roundel_etcd) | strong keys, to etcd's clients |
 //! | [`decube`](roundel_decube) | deltas of counters, sets and maps, to foreign peers |

@@ -4,6 +4,7 @@ use roundel_council::CouncilFrontEnd;
 use roundel_decube::DeCubeFrontEnd;
 use roundel_etcd::EtcdFrontEnd;
 use roundel_media::MediaFrontEnd;
+use roundel_restic::ResticFrontEnd;
 use roundel_s3::S3FrontEnd;
 use roundel_service::front::FrontEnds;
 use roundel_site::SiteFrontEnd;
@@ -15,6 +16,7 @@ pub fn front_ends() -> FrontEnds {
     FrontEnds::default()
         .with::<S3FrontEnd>()
         .with::<WebDavFrontEnd>()
+        .with::<ResticFrontEnd>()
         .with::<MediaFrontEnd>()
         .with::<EtcdFrontEnd>()
         .with::<DeCubeFrontEnd>()

@@ -36,6 +36,7 @@ mod privilege;
 mod process;
 mod program;
 mod request;
+mod restic;
 mod script;
 mod script_limit;
 mod site;

@@ -29,6 +29,8 @@ fn fixed_bytes(target: &str) -> usize {
     match target {
         // Their parsers expand namespaces, pointers or compressed data up to a limit of 1 MiB.
         "xml" | "soap" | "description" | "dav" | "device" | "mdns" | "decube_frame" => 4 * MIB,
+        // A frame may ask for a window of 128 MiB, of which only the output is ever touched.
+        "restic_compressed" => 264 * MIB,
         // These open a store or run state machines with buffers of their own.
         _ if SCRIPTED.contains(&target) => 16 * MIB,
         _ => MIB / 4,

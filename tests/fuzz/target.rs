@@ -15,6 +15,7 @@ pub mod etcd;
 pub mod http2;
 pub mod machine;
 pub mod memory;
+pub mod restic;
 pub mod s3;
 pub mod secret;
 pub mod session;
@@ -68,6 +69,8 @@ pub const TARGETS: &[Target] = &[
     ("s3_chunked", s3::chunked),
     ("s3_xml", s3::xml),
     ("dav", dav::request),
+    ("restic_document", restic::document),
+    ("restic_compressed", restic::compressed),
     ("etcd_grpc", etcd::grpc),
     ("etcd_json", etcd::json),
     ("http2", http2::meter),

@@ -290,10 +290,10 @@ fn the_image_verifies_and_is_small() {
     let root: u64 = root
         .and_then(|(bytes, _)| bytes.parse().ok())
         .unwrap_or_else(|| panic!("{printed}"));
-    assert!(root <= 18_000_000, "the root has {root} bytes");
+    assert!(root <= 19_000_000, "the root has {root} bytes");
     let bytes = fs::metadata(image()).expect("it is there").len();
-    println!("image: {:.1} MB (goal 40)", bytes as f64 / 1e6);
-    assert!(bytes <= 40_000_000, "{bytes} bytes");
+    println!("image: {:.1} MB (goal 42)", bytes as f64 / 1e6);
+    assert!(bytes <= 42_000_000, "{bytes} bytes");
 }
 
 #[test]

@@ -60,10 +60,10 @@ fn package_installs_starts_and_is_removed() {
 fn packages_contain_small_static_binary_of_their_architecture() {
     // Size limits. arm64 is flashed most often. The other instruction sets need more space for the
     // same code.
-    let mut wanted = vec![("arm64", "aarch64", "ARM aarch64", 13_000_000)];
-    wanted.push(("armhf", "armv7", "ARM, EABI5", 13_000_000));
+    let mut wanted = vec![("arm64", "aarch64", "ARM aarch64", 14_000_000)];
+    wanted.push(("armhf", "armv7", "ARM, EABI5", 14_000_000));
     if wait::is_long() {
-        wanted.push(("amd64", "x86_64", "x86-64", 16_000_000));
+        wanted.push(("amd64", "x86_64", "x86-64", 18_000_000));
     }
     for (architecture, name, machine, bytes_max) in wanted {
         let package = build_package(architecture, &guest::binary(name));

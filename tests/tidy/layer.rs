@@ -18,7 +18,7 @@ use crate::lexer;
 use crate::rule::finding;
 
 /// The height of each layer. Layers of equal height may not import each other.
-const LAYERS: [(&str, u32); 19] = [
+const LAYERS: [(&str, u32); 20] = [
     ("base", 0),
     ("wire", 10),
     ("security", 10),
@@ -33,6 +33,7 @@ const LAYERS: [(&str, u32); 19] = [
     ("decube", 45),
     ("etcd", 45),
     ("media", 45),
+    ("restic", 45),
     ("s3", 45),
     ("site", 45),
     ("webdav", 45),

@@ -1,4 +1,5 @@
-//! The rows of the matrix for files: `/files`, `/cas/chunks`, `/media`, WebDAV and S3.
+//! The rows of the matrix for files: `/files`, `/cas/chunks`, `/media`, `/backups`, WebDAV and
+//! S3.
 //!
 //! The bucket `closed` is private and `shown` is public. Writes name a missing file or carry a
 //! wrong checksum, so an authorised caller gets an error too, but another one than a refusal.
@@ -62,6 +63,19 @@ const DRIVE_ROUTES: [(&str, &str, u16); 11] = [
     ("PROPPATCH", "/dav/closed/a.jpg", 400),
     ("LOCK", "/dav/closed/a.jpg", 412),
     ("UNLOCK", "/dav/closed/a.jpg", 400),
+];
+
+/// Method, path below `/backups/`, and the status for the logged-in owner.
+const BACKUP_ROUTES: [(&str, &str, u16); 9] = [
+    ("POST", "open", 400),
+    ("POST", "close", 200),
+    ("GET", "state", 200),
+    ("GET", "days", 423),
+    ("GET", "folder", 423),
+    ("GET", "search", 423),
+    ("GET", "versions", 423),
+    ("GET", "file", 423),
+    ("GET", "zip", 423),
 ];
 
 /// What each S3 key may do in the buckets `closed` and `shown`. `address` means the rights of an
@@ -151,6 +165,7 @@ impl Files {
             }
         }
         wrong.extend(compare_drive(caller, cell));
+        wrong.extend(compare_backups(caller));
         match caller.name {
             "nobody" => {
                 wrong.extend(compare_media(caller));
@@ -312,4 +327,20 @@ fn amz_date() -> String {
         String::from_utf8_lossy(&output).trim().to_owned()
     })
     .clone()
+}
+
+/// No key, token or address stands in for the owner's login, and that counts only where nobody can
+/// read it.
+fn compare_backups(caller: &mut Caller<'_>) -> Vec<String> {
+    let is_confidential =
+        caller.route.transport == Transport::Tls || caller.route.column == "board";
+    let is_allowed = caller.name == "owner" && is_confidential;
+    let differences = BACKUP_ROUTES
+        .into_iter()
+        .filter_map(|(method, name, expected)| {
+            let (status, _) = caller.request(method, &format!("/backups/{name}?backup=closed"), "");
+            (!matches(status, is_allowed.then_some(expected)))
+                .then(|| format!("{status} for {name}"))
+        });
+    differences.collect()
 }

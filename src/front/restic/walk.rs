@@ -1,0 +1,75 @@
+//! Visits everything below a folder, depth first and by name.
+
+use std::sync::Arc;
+
+use crate::error::Error;
+use crate::reader::{Entry, Reader};
+use crate::wire::Hash;
+use crate::wire::tree::Tree;
+
+/// The most folders within each other.
+const DEPTH_MAX: usize = 256;
+
+/// A position in a tree of folders. It enters only the folders that it is told to.
+pub(crate) struct Walk {
+    levels: Vec<Level>,
+    /// The path of the last entry, from the first folder.
+    path: String,
+}
+
+struct Level {
+    tree: Arc<Tree>,
+    next: usize,
+    /// The length of the folder's path, with its slash.
+    path_bytes: usize,
+}
+
+impl Walk {
+    pub(crate) fn new(tree: Arc<Tree>) -> Self {
+        let level = Level {
+            tree,
+            next: 0,
+            path_bytes: 0,
+        };
+        Walk {
+            levels: vec![level],
+            path: String::new(),
+        }
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        &self.path
+    }
+
+    pub(crate) fn next(&mut self) -> Option<Entry> {
+        loop {
+            let level = self.levels.last_mut()?;
+            let Some(node) = level.tree.nodes.get(level.next) else {
+                self.levels.pop();
+                continue;
+            };
+            self.path.truncate(level.path_bytes);
+            self.path.push_str(&node.name);
+            level.next += 1;
+            return Some(Entry {
+                tree: level.tree.clone(),
+                at: level.next - 1,
+            });
+        }
+    }
+
+    /// Continues within the last entry, which is the folder `id`.
+    pub(crate) async fn enter(&mut self, reader: &mut Reader, id: &Hash) -> Result<(), Error> {
+        if self.levels.len() == DEPTH_MAX {
+            return Err(Error::TooLarge("the depth of this folder"));
+        }
+        let tree = reader.tree(id).await?;
+        self.path.push('/');
+        self.levels.push(Level {
+            tree,
+            next: 0,
+            path_bytes: self.path.len(),
+        });
+        Ok(())
+    }
+}

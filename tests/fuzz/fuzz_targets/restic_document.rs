@@ -1,0 +1,5 @@
+//! Fuzzes `document` of `restic.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::run("restic_document", bytes));
