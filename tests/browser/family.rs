@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::ROUNDEL;
 use crate::backup::{COMPUTER, run, save_block};
 use crate::client::{claim_at, next_step};
-use crate::file::{answer, press, write};
+use crate::file::write;
 use crate::history::click;
 use crate::layout::{AXE_VIOLATIONS, axe_source};
 use crate::process::DEADLINE;
@@ -28,6 +28,13 @@ const BOARDS: &str = r#"
     eventually sh -c '"$ROUNDEL" status --node 10.77.0.1:38400 | grep "Safe to unplug *yes"'
     touch ready; wait"#;
 
+const REMOVE_PACKS: &str = r#"
+    cd $backup
+    for id in $(./restic --quiet list packs); do
+        curl -fksK login -H x-amz-content-sha256:UNSIGNED-PAYLOAD -X DELETE \
+            https://$(cat host)/${backup##*/}/data/$(printf %.2s $id)/$id
+    done"#;
+
 /// Changes bytes at the start of every pack, which a restore is the first to notice.
 const CORRUPT_AND_REPAIR: &str = r#"
     cd $backup
@@ -37,7 +44,7 @@ const CORRUPT_AND_REPAIR: &str = r#"
             $url -o changed; echo junk | dd of=changed conv=notrunc
         curl -fksK login -H x-amz-content-sha256:UNSIGNED-PAYLOAD $url -T changed
     done
-    rm -r ~/.cache; ./run restore | grep 'NOT ALL'; rm -rf ~/restored*
+    rm -r ~/.cache; ./run restore | grep 'is DAMAGED'; rm -rf ~/restored*
     echo n | ./run repair | grep 'newer restic'; test "$(echo damaged-*)" = 'damaged-*'
     yes | ./run repair; ls damaged-*"#;
 
@@ -60,11 +67,11 @@ fn paste(browser: &Browser, root: &Path, answers: &str) -> String {
 }
 
 /// Checks the accessibility of the view, and saves it at the widths of a phone and a desktop.
-fn inspect(browser: &Browser, name: &str) {
+pub fn inspect(browser: &Browser, name: &str) {
     for (width, height) in [(390, 844), (1_440, 900)] {
         browser.resize(width, height);
         assert_eq!(browser.run_async(AXE_VIOLATIONS), json!([]), "{name}");
-        browser.capture_page(&format!("family-{name}-{width}"), None);
+        browser.capture_page(&format!("{name}-{width}"), None);
     }
 }
 
@@ -73,7 +80,7 @@ fn assert_alarm(browser: &Browser, root: &Path, state: &str) {
     as_user(root, "rm -f $backup/last; ! $backup/run");
     browser.go("overview");
     wait_long(browser, "#banner", state);
-    inspect(browser, state);
+    inspect(browser, &format!("family-{state}"));
     click(browser, "Repair…");
 }
 
@@ -93,7 +100,7 @@ fn assert_restores(browser: &Browser, root: &Path) {
     browser.go("overview");
     wait_long(browser, "#verdict", "Healthy");
     browser.go("backups");
-    click(browser, "Restore");
+    click(browser, "Restore everything");
     paste(browser, root, "");
     as_user(
         root,
@@ -105,12 +112,10 @@ fn assert_restores(browser: &Browser, root: &Path) {
 fn open_bucket_without_warnings(browser: &Browser, root: &Path) {
     let bucket = run(root, "basename $backup");
     browser.run(&format!("location.hash = '#/files/{}/'", bucket.trim()));
-    click(browser, "History");
     click(browser, "How long to keep…");
     browser.wait_for_text("#form[open]", "Warn me");
     browser.click("#form input[type=checkbox]");
     browser.save_form();
-    click(browser, "Back to the current files");
 }
 
 fn set_up(browser: &Browser, root: &Path) {
@@ -187,9 +192,9 @@ fn backup_that_lacks_a_folder_or_its_data_is_reported_and_repaired() {
         );
         assert_restores(&browser, root);
         browser.wait_for_text("#computer-rows", "1 locked file");
-        inspect(&browser, "backups");
+        inspect(&browser, "family-backups");
         browser.go("boards");
-        inspect(&browser, "boards");
+        inspect(&browser, "family-boards");
 
         as_user(root, "chmod 0 ~/own/Pictures");
         assert_alarm(&browser, root, "incomplete");
@@ -207,10 +212,7 @@ fn backup_that_lacks_a_folder_or_its_data_is_reported_and_repaired() {
         paste(&browser, root, "y");
 
         open_bucket_without_warnings(&browser, root);
-        press(&browser, "Remove data/");
-        answer(&browser, "belongs to a backup", "#sure-other");
-        answer(&browser, "This removes", "#sure-go");
-        browser.wait_for_text("#file-done", "removed");
+        as_user(root, REMOVE_PACKS);
         assert_alarm(&browser, root, "damaged");
         paste(&browser, root, "y");
         assert_restores(&browser, root);

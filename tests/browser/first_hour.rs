@@ -143,7 +143,7 @@ fn owner_code_reclaims_board_claimed_by_someone_else() {
         let browser = Browser::start();
         browser.resize(390, 844);
         browser.open("https://10.0.0.1:38400/presentation");
-        browser.wait("nobody owns it", &has_text("reader-act", "Claim"));
+        browser.wait("nobody owns it", &has_text("reader-act", "Set a password"));
         let claimed = browser.run_async(
             "const done = arguments[0]; fetch('/presentation/claim', {method: 'POST', \
              headers: {'Content-Type': 'application/json'}, \

@@ -68,6 +68,11 @@ fn go_back_too_far(browser: &Browser) {
 
 fn empty_trash(browser: &Browser, offer: Option<&str>) {
     click(browser, "History");
+    empty_history(browser, offer);
+    click(browser, "Back to the current files");
+}
+
+fn empty_history(browser: &Browser, offer: Option<&str>) {
     click(browser, "Empty the history…");
     if let Some(offer) = offer {
         answer(browser, offer, "#sure-go");
@@ -75,7 +80,6 @@ fn empty_trash(browser: &Browser, offer: Option<&str>) {
     } else {
         browser.wait_for_text("#file-jobs", "may hold the only good files");
     }
-    click(browser, "Back to the current files");
 }
 
 #[test]
@@ -94,7 +98,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         let browser = Browser::start();
         browser.open(&board.view("files/photos/"));
         click(&browser, "Keep history…");
-        browser.wait_for_text("#form", "cannot go back to a release");
+        browser.wait_for_text("#form", "cannot go back to an old version");
         browser.capture_viewport("history-switch");
         browser.save_form();
         restore_photo_from_trash(&browser);
@@ -120,7 +124,13 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         click(&browser, "Review and undo");
         browser.wait_for_text("#file-notice", "3 files were replaced or removed");
         browser.capture_viewport("history-warning");
-        empty_trash(&browser, None);
+        click(&browser, "History");
+        empty_history(&browser, None);
+        click(&browser, "Hour by hour");
+        browser.wait_for_text("#changes", "replaced");
+        browser.capture_viewport("history-changes");
+        browser.click("#notice-close");
+        click(&browser, "Back to the current files");
         click(&browser, "Show them as they were");
         browser.wait_for_text("#file-rows", &format!("{} B", PHOTO.len()));
         assert_eq!(download(&browser, "a.txt"), "two");
@@ -186,15 +196,10 @@ fn owner_undoes_an_attack_on_a_full_ring_after_an_ignored_warning() {
 
         let browser = Browser::start();
         browser.open(&ring.board(0).view("files/backup/"));
-        empty_trash(&browser, None);
+        empty_history(&browser, None);
         browser.wait_for_text("#file-notice", "undo the earliest of the others");
         browser.capture_viewport("history-warnings");
-        click(&browser, "History");
-        click(&browser, "Hour by hour");
-        browser.wait_for_text("#changes", "replaced");
-        browser.capture_viewport("history-changes");
-        browser.click("#notice-close");
-        click(&browser, "Back to the current files");
+        browser.wait_for_text("#file-backup", "This is a backup");
         click(&browser, "I meant that…");
         answer(&browser, "This warning ends", "#sure-go");
         browser.wait(
@@ -202,9 +207,11 @@ fn owner_undoes_an_attack_on_a_full_ring_after_an_ignored_warning() {
             "document.querySelectorAll('#file-notice p').length === 1",
         );
         click(&browser, "Undo…");
-        answer(&browser, "remove such files", "#sure-other");
-        browser.wait_for_text("#file-done", "files restored");
-        empty_trash(&browser, Some("when the undone change began"));
+        answer(&browser, "newer days stay", "#sure-go");
+        answer(&browser, "no part of the backup", "#sure-go");
+        browser.wait_for_text("#file-done", "parts came back");
+        wait_for_rows(&browser, &[]);
+        empty_history(&browser, Some("when the undone change began"));
         shell(&format!("{login}; lock=--no-lock; {CHECK}; umount -l $0"));
         browser.assert_console_clean();
     });

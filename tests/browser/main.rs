@@ -20,6 +20,7 @@ mod layout;
 mod machine;
 mod merged;
 mod message;
+mod opened;
 mod owner;
 mod photo;
 mod process;

@@ -38,7 +38,7 @@ impl Backups<'_> {
             if !is_awaited && self.service.notifier().expected_s(bucket).is_none() {
                 return Ok(None);
             }
-            match self.service.objects().bucket(bucket).await {
+            match self.objects().bucket(bucket).await {
                 Err(ObjectError::NoSuchBucket) => return Ok(None),
                 found => found?,
             };
@@ -71,7 +71,7 @@ impl Backups<'_> {
             ..ListRequest::first(1)
         };
         loop {
-            let page = self.service.objects().list(bucket, &request).await?;
+            let page = self.objects().list(bucket, &request).await?;
             match (page.entries.first(), page.next) {
                 (Some(entry), _) => return Ok(entry.key.strip_prefix(folder).map(Into::into)),
                 (None, None) => return Ok(None),
@@ -82,7 +82,7 @@ impl Backups<'_> {
 
     async fn file(&self, bucket: &BucketName, key: &str) -> Result<Option<Object>, ObjectError> {
         let name = ObjectName::new(bucket.clone(), key).expect("the key is short");
-        match self.service.objects().get(&name).await {
+        match self.objects().get(&name).await {
             Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => Ok(None),
             found => found.map(Some),
         }

@@ -89,9 +89,11 @@ struct KeyRow {
 }
 
 impl Backups<'_> {
-    /// Returns all backups, by the name of their bucket.
-    pub(super) async fn list(&self) -> Result<Vec<Row>, Failure> {
-        let buckets = self.service.objects().buckets().await?;
+    /// Returns all backups, by the name of their bucket. One board suffices, since the owner needs
+    /// the list most when the others have failed.
+    pub(super) async fn list(mut self) -> Result<Vec<Row>, Failure> {
+        self.is_degraded = true;
+        let buckets = self.objects().buckets().await?;
         lock(&self.state.totals).retain(|name, _| buckets.iter().any(|it| it.0 == *name));
         let mut rows = Vec::new();
         for (bucket, _) in buckets {
@@ -183,7 +185,7 @@ impl Backups<'_> {
             Some((total, _)) => total,
             None => {
                 let now_ms = service.ring_time_ms().await.unwrap_or(u64::MAX);
-                let (objects, mut total, mut pages) = (service.objects(), Total::default(), 0);
+                let (objects, mut total, mut pages) = (self.objects(), Total::default(), 0);
                 while pages < PAGES_MAX && total.add_page(&objects, bucket, "", now_ms).await? {
                     pages += 1;
                 }

@@ -25,9 +25,10 @@ use std::sync::Mutex;
 
 use roundel_base::object::BucketName;
 use roundel_base::time::Time;
+use roundel_proto::object::Objects;
 
 use crate::Service;
-use crate::file::Total;
+use crate::file::{Fallback, ServiceRing, Total};
 pub(crate) use report::JobReport;
 pub use upkeep::run;
 
@@ -47,10 +48,23 @@ pub(crate) struct BackupState {
 pub(crate) struct Backups<'a> {
     service: &'a Service,
     state: &'a BackupState,
+    /// Reads accept what the boards that are left have. Nothing may be decided from that.
+    is_degraded: bool,
 }
 
 impl<'a> Backups<'a> {
     pub(crate) fn new(service: &'a Service, state: &'a BackupState) -> Self {
-        Backups { service, state }
+        Backups {
+            service,
+            state,
+            is_degraded: false,
+        }
+    }
+
+    fn objects(&self) -> Objects<ServiceRing> {
+        self.service.objects_with(match self.is_degraded {
+            true => Fallback::Degraded(Default::default()),
+            false => Fallback::Nothing,
+        })
     }
 }

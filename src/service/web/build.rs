@@ -18,12 +18,11 @@ const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup
     health.js owner.js failover.js erasure.js revocation.js key.js space.js check.js \
     retirement.js software.js rollout.js machine.js board.js \
     cards.js image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js \
-    bucket.js privacy.js inventory.js notify.js retention.js access.js object.js restic.js \
-    repository.js drive.js sheet.js computer.js computers.js total.js summary.js setup.js \
-    listing.js viewer.js job.js transfer.js equal.js upload.js change.js undo.js earlier.js \
-    menu.js exif.js thumbnail.js row.js file.js site-form.js site.js remedy.js verdict.js page.js";
-/// The scripts for computers, in the order in which `restic.js` expects them.
-const SCRIPTS: &str = "backup/setup.sh backup/job.sh backup/setup.ps1 backup/job.ps1";
+    bucket.js privacy.js inventory.js notify.js retention.js repository.js access.js object.js \
+    restic.js snapshot.js unlock.js drive.js sheet.js computer.js computers.js total.js summary.js \
+    setup.js listing.js viewer.js job.js transfer.js equal.js upload.js change.js undo.js \
+    earlier.js menu.js exif.js thumbnail.js row.js file.js version.js opened.js site-form.js \
+    site.js remedy.js verdict.js page.js";
 
 fn read(name: &str) -> Result<String, String> {
     let path = Path::new(SOURCES).join(name);
@@ -40,16 +39,21 @@ fn json_string(text: &str) -> String {
     format!("\"{}\"", String::from_iter(text.chars().map(escape)))
 }
 
+/// Returns the set-up and the job for computers in one language, as a JSON array.
+fn scripts(extension: &str) -> Result<String, String> {
+    let script = |name| read(&format!("backup/{name}.{extension}")).map(|it| json_string(&it));
+    Ok(format!("[{},{}]", script("setup")?, script("job")?))
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={SOURCES}");
     let modules = MODULES.split(' ').map(|name| Ok((name, read(name)?)));
     let modules: Vec<(&str, String)> = modules.collect::<Result<_, String>>()?;
     let output = env::var_os("OUT_DIR").ok_or("Cargo has not set OUT_DIR")?;
-    let scripts = SCRIPTS.split(' ').map(|name| Ok(json_string(&read(name)?)));
-    let scripts: Vec<String> = scripts.collect::<Result<_, String>>()?;
     for (name, text) in [
         ("page.js", bundle::link(&modules)?),
-        ("backup.json", format!("[{}]", scripts.join(","))),
+        ("backup-sh.json", scripts("sh")?),
+        ("backup-ps1.json", scripts("ps1")?),
         ("page.css", bundle::strip(&read("page.css")?)),
         ("page.html", bundle::strip(&read("page.html")?)),
         ("plain.css", read("plain.css")?),

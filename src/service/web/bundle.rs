@@ -8,14 +8,17 @@
 //! comment that follows code spans lines; and a module comes after those that it imports.
 
 /// Returns one script that runs these modules, given by file name and text, in order. Fails if an
-/// import has another syntax, or is not of an earlier module.
+/// import or export has another syntax, or is not of an earlier module.
 pub(super) fn link(modules: &[(&str, String)]) -> Result<String, String> {
     let mut script = String::from("const modules={};\n");
     for (index, (name, text)) in modules.iter().enumerate() {
         let (mut body, mut exports) = (String::new(), Vec::new());
         for line in code_lines(text) {
             let declaration = line.strip_prefix("export ");
-            exports.extend(declaration.and_then(declared_name));
+            if let Some(declaration) = declaration {
+                let invalid = || format!("{name} must export one name in each declaration: {line}");
+                exports.push(declared_name(declaration).ok_or_else(invalid)?);
+            }
             let invalid = || format!("{name} must import an earlier module, in one line: {line}");
             match line.strip_prefix("import ") {
                 Some(import) => {
@@ -52,7 +55,8 @@ fn code_lines(text: &str) -> impl Iterator<Item = &str> {
 
 fn declared_name(declaration: &str) -> Option<&str> {
     let mut words = declaration.split([' ', '(']);
-    words.find(|word| !["async", "function", "function*", "const", "class"].contains(word))
+    let name = words.find(|it| !["async", "function", "function*", "const", "class"].contains(it));
+    name.filter(|it| !it.starts_with(['[', '{']))
 }
 
 fn rewrite_import(import: &str, earlier: &[(&str, String)]) -> Option<String> {
@@ -93,6 +97,12 @@ mod tests {
             let error = link(&modules.map(|(name, text)| (name, text.into()))).unwrap_err();
             assert!(error.starts_with("b.js must import"), "{error}");
         }
+    }
+
+    #[test]
+    fn export_of_a_pattern_is_refused() {
+        let error = link(&[("a.js", "export const [a, b] = c;".into())]).unwrap_err();
+        assert!(error.starts_with("a.js must export"), "{error}");
     }
 
     #[test]

@@ -24,12 +24,13 @@ macro_rules! embedded {
 /// The template of the document.
 pub(super) static DOCUMENT: Embedded = embedded!("page.html", "text/html; charset=utf-8");
 /// The files that are served as they are.
-pub(super) static FILES: [Embedded; 5] = [
+pub(super) static FILES: [Embedded; 6] = [
     embedded!("page.js", "text/javascript; charset=utf-8"),
     embedded!("page.css", "text/css; charset=utf-8"),
     embedded!("plain.css", "text/css; charset=utf-8"),
     embedded!("roundel.svg", "image/svg+xml"),
-    embedded!("backup.json", "application/json"),
+    embedded!("backup-sh.json", "application/json"),
+    embedded!("backup-ps1.json", "application/json"),
 ];
 
 impl Embedded {

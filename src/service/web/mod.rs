@@ -44,7 +44,7 @@ pub struct Asset {
 }
 
 /// Decompressed at the first request, so that a board that nobody looks at keeps no copy in memory.
-static ASSETS: LazyLock<[Asset; 5]> = LazyLock::new(|| FILES.each_ref().map(Asset::new));
+static ASSETS: LazyLock<[Asset; 6]> = LazyLock::new(|| FILES.each_ref().map(Asset::new));
 
 impl Asset {
     fn new(file: &Embedded) -> Self {
@@ -179,7 +179,7 @@ mod tests {
 
     /// The limit for what a browser downloads of the page, in bytes.
     const PAGE_BYTES_MAX: usize = 150_000;
-    /// The same for the scripts of the backup job.
+    /// The same for the scripts of the backup job on one system.
     const SCRIPTS_BYTES_MAX: usize = 20_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -190,8 +190,14 @@ mod tests {
     #[test]
     fn the_whole_page_is_small() {
         // Only the set-up of a backup fetches its scripts.
-        let (scripts, rest): (Vec<_>, _) = assets().iter().partition(|it| it.name == "backup.json");
-        assert!(scripts[0].gzipped.len() <= SCRIPTS_BYTES_MAX);
+        let (scripts, rest): (Vec<_>, _) = assets()
+            .iter()
+            .partition(|it| it.name.starts_with("backup-"));
+        assert!(
+            scripts
+                .iter()
+                .all(|it| it.gzipped.len() <= SCRIPTS_BYTES_MAX)
+        );
         let bytes = template().len() + rest.iter().map(|it| it.gzipped.len()).sum::<usize>();
         println!("a browser downloads {bytes} bytes");
         assert!(bytes <= PAGE_BYTES_MAX, "{bytes}");
@@ -219,7 +225,7 @@ mod tests {
                 // The SVG namespace is the only URL that is an identifier and is never fetched.
                 let namespace = rest.starts_with("//www.w3.org/2000/svg");
                 // The job's scripts also have variables without braces, and patterns for a scheme.
-                let is_script = name == "backup.json";
+                let is_script = name.starts_with("backup-");
                 let own = rest.starts_with("//${")
                     || (is_script && (rest.starts_with("//$") || text[..at].ends_with("*:")));
                 assert!(!scheme || namespace || own, "{name}: {before} {rest}");

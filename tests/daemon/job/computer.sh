@@ -62,6 +62,11 @@ job() {
     if [ "$system" = windows ]; then pwsh -NoProfile -File "$backup/run.ps1" "$@"; else "$backup/run" "$@"; fi >printed 2>&1
 }
 
+# restic_of_job ARGUMENT...
+restic_of_job() {
+    if [ "$system" = windows ]; then pwsh -NoProfile -File "$backup/restic.ps1" "$@"; else "$backup/restic" "$@"; fi
+}
+
 # job_fails [MODE...]
 job_fails() {
     if job "$@"; then cat printed && return 1; fi

@@ -92,6 +92,8 @@ on_both! {
     owner_gives_the_job_a_new_address,
     untidy_list_of_folders_means_the_same,
     damaged_backup_is_repaired_and_restored,
+    restore_takes_a_day_and_a_folder_and_is_not_backed_up,
+    restore_checks_the_room_and_judges_errors_by_their_text,
     cloud_files_are_left_out_where_restic_can,
 }
 

@@ -11,7 +11,7 @@ oldest_curl_reports_and_a_blocked_one_stops_no_backup() {
     mock curl "exec python3 '$tests/old_curl.py' \"\$CURL\" \"\$@\""
     mock curl.exe 'exec curl --tls-max 1.2 "$@"'
     paste_block
-    reported state=good job=2 "computer=$(uname -n)" files=1 "folder=$HOME/Documents"
+    reported state=good job=3 "computer=$(uname -n)" files=1 "folder=$HOME/Documents"
     mock curl 'exit 7'
     job now
     has printed 'The backup is good'
@@ -141,6 +141,57 @@ damaged_backup_is_repaired_and_restored() {
     cmp home/Documents/letter home/restored-*"$HOME/Documents/letter"
 }
 
+restore_takes_a_day_and_a_folder_and_is_not_backed_up() {
+    mkdir 'home/Documents/a [1]*' home/Documents/'a 1'
+    echo old | tee 'home/Documents/a [1]*/note' >'home/Documents/a 1/other'
+    paste_block
+    day=$(date +%F -d '3 days ago')
+    restic_of_job backup --time "$day 12:00:00" "$HOME/Documents"
+    rm -r 'home/Documents/a [1]*'
+    echo new | tee home/Documents/one >home/Documents/two
+    job now
+    job_fails restore 2001-01-01
+    has printed "^$day"
+    job_fails restore 'Documents/a [1]*'
+    has printed 'That backup has no'
+    job restore "$day" 'Documents/a [1]*/' to Documents
+    [ "$(find home/Documents/restored-* -type f ! -name CACHEDIR.TAG -exec cat {} +)" = old ]
+    has printed 'Your files are in .*/Documents/restored-.*/a \[1\]\*$'
+    job now
+    reported state=good
+    restic_of_job ls latest >listed
+    has listed '/one$'
+    if grep /note listed; then return 1; fi
+}
+
+restore_checks_the_room_and_judges_errors_by_their_text() {
+    head -c 3000000 /dev/urandom >home/Documents/film
+    mock restic '"$RESTIC" "$@" || exit; case $* in *--target*) ! grep -s . "$COMPUTER/said" >&2 ;; esac'
+    paste_block
+    mkdir small && mount -t tmpfs -o size=3100k none small
+    job_fails restore to "$PWD/small"
+    has printed 'NOTHING was restored. It needs [34] MB'
+    [ -z "$(ls small)" ]
+    job restore Documents/letter to "$PWD/small"
+    # restic_says ERROR: restic restores everything, and then fails with this text.
+    restic_says() {
+        printf '%s\n' "ignoring error for $1" 'Fatal: There were 1 errors' >said
+        rm -rf home/restored-*
+    }
+    restic_says '\C\Users: failed to restore timestamp of "C:\\Users\\me\\restored\\C\\Users": Access is denied.'
+    job restore
+    has printed 'content of every file is complete'
+    restic_says '/chmod: write /x/chmod: no space left on device'
+    job_fails restore
+    has printed 'The disk is full'
+    restic_says '/film: read tcp: connection reset by peer'
+    job_fails restore
+    has printed 'Restore again'
+    restic_says '/film: ciphertext verification failed'
+    job_fails restore
+    has printed 'DAMAGED.*choose Repair'
+}
+
 cloud_files_are_left_out_where_restic_can() {
     mock restic 'case $* in *--help) echo --exclude-cloud-files; exit ;; esac
         for it; do shift; if [ "$it" = --exclude-cloud-files ]; then touch ~/excluded; else set -- "$@" "$it"; fi; done
@@ -159,7 +210,7 @@ job_of_an_earlier_release_still_reports() {
     echo 'header = x-amz-content-sha256:UNSIGNED-PAYLOAD' >>"$backup/login"
     (cd "$backup" && rm system started set_up_s cause chosen)
     paste_block
-    reported state=good job=2
+    reported state=good job=3
 }
 
 job_follows_winget_and_onedrive() {

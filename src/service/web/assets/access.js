@@ -4,6 +4,7 @@ import { Failure, call, poll } from './wire.js';
 import { ago, keyText, make, moment } from './word.js';
 import { button, byId, copyable, download, render, report } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
+import { isRestic } from './repository.js';
 import * as failover from './failover.js';
 import * as inventory from './inventory.js';
 import * as notify from './notify.js';
@@ -182,15 +183,6 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
       load();
     },
   });
-}
-
-/**
- * @param {string} bucket
- * @param {string} [folder] Empty, or with its slash.
- */
-export async function isRestic(bucket, folder = '') {
-  const page = await call('_list_objects', { bucket, prefix: `${folder}keys/`, limit: 1 }).catch(() => null);
-  return /keys\/[\da-f]{64}$/.test(page?.objects[0]?.key);
 }
 
 /**

@@ -6,9 +6,9 @@ import { byId, copyable } from './dom.js';
 import { ask, choose, edit, reveal } from './dialog.js';
 import { each, run } from './job.js';
 import { LIST_ENTRIES_MAX, isMarker, listFirst, pagesOf, routeOf, titleOf, urlOf } from './object.js';
+import { isRestic } from './repository.js';
 import * as access from './access.js';
 import * as owner from './owner.js';
-import * as repository from './repository.js';
 import * as retention from './retention.js';
 import * as router from './router.js';
 
@@ -141,8 +141,7 @@ async function move(file, key) {
  * @param {(to: Place) => Promise<void>} rename Called only with a key that differs.
  * @param {(text: string) => string | Promise<string>} keyOf
  */
-async function askForName(place, rename, keyOf) {
-  if (!await repository.mayChange([place])) return;
+function askForName(place, rename, keyOf) {
   // A text field drops line breaks, which must not count as a change.
   const value = place.key.replace(/[\r\n]/g, '');
   edit({
@@ -181,8 +180,7 @@ export function renameFolder(folder) {
 }
 
 /** @param {Place} file */
-export async function removeFile(file) {
-  if (!await repository.mayChange([file])) return;
+export function removeFile(file) {
   ask(`Remove ${titleOf(file)}?`, [`The file is removed from every board. ${retention.consequence(file.bucket)}`], 'Remove', async () => {
     await call('_remove_object', file);
     finish(`Removed ${titleOf(file)}.`);
@@ -194,12 +192,12 @@ export async function removeFile(file) {
  * @param {Place} folder
  */
 export async function removeFolder(folder) {
-  if (!await repository.mayChange([folder])) return;
   const listing = await listFirst(folder, LIST_ENTRIES_MAX).catch(() => null);
   const files = listing?.objects.filter((it) => !isMarker(it)) ?? [];
   const contents = `${listing?.next ? 'more than ' : ''}${many(files.length, 'file')} (${bytes(files.reduce((sum, it) => sum + it.size, 0))})`;
   const text = listing && !listing.next && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board. ${retention.consequence(folder.bucket)}`;
-  ask(`Remove ${titleOf(folder)}?`, [text], 'Remove', () => {
+  const warning = await isRestic(folder.bucket, folder.key) ? ['This is a backup. None of its days can be restored afterwards.'] : [];
+  ask(`Remove ${titleOf(folder)}?`, [...warning, text], 'Remove', () => {
     run(`Remove ${titleOf(folder)}`, async (job) => {
       const outcome = await forEachFile([{ place: folder }], job, 'removed', (file) => call('_remove_object', file));
       if (folder.key !== '' || job.signal.aborted) return outcome;
@@ -210,8 +208,7 @@ export async function removeFolder(folder) {
 }
 
 /** @param {import('./listing.js').Row[]} rows */
-export async function removeAll(rows) {
-  if (!await repository.mayChange(rows.map((it) => it.place))) return;
+export function removeAll(rows) {
   const title = `Remove ${many(rows.length, 'item')}`;
   const folders = rows.some((it) => it.kind === 'folder') ? ' Folders are removed with all their files.' : '';
   ask(`${title}?`, [rows.slice(0, 5).map((it) => keyText(it.name, 40)).join(', ') + (rows.length > 5 ? ` and ${rows.length - 5} more` : ''), `They are removed from every board.${folders} ${retention.consequence(rows[0].place.bucket)}`], 'Remove', () => {
@@ -223,8 +220,7 @@ export async function removeAll(rows) {
  * @param {Place} folder The folder that the rows are in.
  * @param {import('./listing.js').Row[]} rows
  */
-export async function moveAll({ bucket, key: from }, rows) {
-  if (!await repository.mayChange(rows.map((it) => it.place))) return;
+export function moveAll({ bucket, key: from }, rows) {
   const title = `Move ${many(rows.length, 'item')}`;
   edit({
     title,

@@ -5,6 +5,7 @@ import { make, say } from './word.js';
 import { button, copyable, quoted } from './dom.js';
 import { edit, reveal } from './dialog.js';
 import { listFirst } from './object.js';
+import { isRestic } from './repository.js';
 import { blockOf } from './restic.js';
 import { openSheet } from './sheet.js';
 import * as access from './access.js';
@@ -68,13 +69,13 @@ export async function backUp(proposed) {
     fields: [{ name: 'computer', label: 'This computer is', options, hint: 'Each computer needs a backup of its own. Choose that of another computer only if this one replaces it. If the other stays in use, give it a new backup.', when: () => known.length > 0 },
       { name: 'bucket', label: 'Its name', spelling: 'bucket', value: 'computer', complete: numbering(unstarted), hint: 'A number is added, so that no other backup has the same name.', when: isNew },
       { name: 'system', label: 'It runs', options: SYSTEMS, value: SYSTEM_OF_JOB[backups.find((it) => it.bucket === proposed)?.job?.system ?? ''] ?? /Windows|Mac/.exec(navigator.userAgent)?.[0].toLowerCase() ?? 'linux' },
-      { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents`, or a full path. Leave this empty for your home folder, or to keep the folders of an existing backup. Links to other places are not followed.' },
+      { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents` or `/srv/photos`. Leave this empty for your home folder, or to keep the folders of an existing backup. Links to other places are not followed.' },
       { ...notify.daysField(DAYS), label: 'Warn me after this many days without a backup', when: isNew }, { ...keep, when: (values) => isNew(values) && keep.when?.(values) === true }],
     async submit(values) {
       const [{ system, folder, days }, bucket] = [values, isNew(values) ? values.bucket : values.computer];
       if (/\p{Cc}/u.test(folder)) throw new Failure('A tab or another control character cannot be pasted into a terminal. Choose the folder above this one.');
       await call('_set_bucket', { bucket });
-      const exists = await access.isRestic(bucket);
+      const exists = await isRestic(bucket);
       if (!exists && await hasFiles(bucket)) throw new Failure(`${bucket} holds other files. Choose another name.`);
       if (isNew(values)) await retention.apply(values);
       // A backup that was retired, or has come from another ring, is no longer watched.

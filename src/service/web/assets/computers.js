@@ -14,6 +14,7 @@ import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
+import * as unlock from './unlock.js';
 
 /** @typedef {import('./inventory.js').Backup} Backup */
 /** @typedef {import('./inventory.js').Job} Job */
@@ -22,6 +23,8 @@ import * as router from './router.js';
 const REFRESH_MS = 5000;
 /** The first version of the job that has the modes `address` and `remove`. */
 const JOB_WITH_MODES = 2;
+/** The first one whose restore checks the room. */
+const JOB_WITH_ROOM_CHECK = 3;
 /** @type {Record<string, string>} */
 const NOTES = {
   stopped: 'The ring does not have this backup’s S3 key. Set it up again, or retire it if it is no longer needed. What was backed up is kept. If its program has a new key already, this ends when that uploads something new.',
@@ -34,7 +37,7 @@ export function start() {
   byId('file-connect').onclick = () => access.newS3Key('backup');
   byId('file-computer').onclick = () => attempt('Back up this computer', () => computer.backUp());
   byId('file-phone').onclick = () => drive.backUpPhone();
-  setInterval(() => router.isShown('backups') && load(), REFRESH_MS);
+  setInterval(() => router.isShown('backups') && !router.subpath() && load(), REFRESH_MS);
 }
 
 export async function load() {
@@ -90,21 +93,21 @@ function factsOf(backup) {
  */
 function stepsOf({ kind, state, job, keys, files, needs_sheet: needsSheet }) {
   const isRestic = kind !== 'files';
-  /** @type {Step} */
-  const open = isRestic ? ['Recovery sheet', openSheet] : ['Show the files', (bucket) => router.go(routeOf({ bucket, key: '' }))];
+  /** @type {Step[]} */
+  const reading = isRestic ? [['Open', (bucket) => unlock.open(bucket)], ['Recovery sheet', openSheet]] : [['Show the files', (bucket) => router.go(routeOf({ bucket, key: '' }))]];
   /** @type {Step[]} */
   const [again, end] = [['Set it up again', renew], ['Retire…', retire]];
-  if (state === 'copy') return [[open], ''];
-  if (state === 'retired') return [[open, again], ''];
-  if (state === 'stopped') return [[open, again, end], again[0]];
+  if (state === 'copy') return [reading, ''];
+  if (state === 'retired') return [[...reading, again], ''];
+  if (state === 'stopped') return [[...reading, again, end], again[0]];
   /** @type {Step} */
   const watch = ['Warning…', (bucket) => notify.askForDays(bucket, load)];
   const isExposed = keys.some((it) => it.in_use && it.exposed);
   const word = isExposed ? 'Replace the key' : job ? 'Add a folder' : kind === 'job' ? again[0] : isRestic ? 'Renew' : files ? 'New password' : 'Show the steps again';
   /** @type {Step[]} */
-  const steps = [...isRestic ? /** @type {Step[]} */ ([['Restore', restore]]) : [], open, ...kind === 'job' ? /** @type {Step[]} */ ([['Repair', repair]]) : [], [word, renew], watch, end];
+  const steps = [...reading, ...job ? /** @type {Step[]} */ ([['Restore everything', restore]]) : [], ...kind === 'job' ? /** @type {Step[]} */ ([['Repair', repair]]) : [], [word, renew], watch, end];
   const needsRepair = kind === 'job' && ['failed', 'overdue'].includes(state);
-  return [steps, needsRepair ? 'Repair' : isExposed || kind === 'restic' ? word : needsSheet ? open[0] : ''];
+  return [steps, needsRepair ? 'Repair' : isExposed ? word : needsSheet ? 'Recovery sheet' : isRestic ? 'Open' : ''];
 }
 
 /** @param {{backup: Backup, facts: object}} row */
@@ -159,8 +162,9 @@ export function retire(bucket) {
 async function restore(bucket) {
   const job = (await inventory.find(bucket))?.job;
   if (!job) return openSheet(bucket);
-  return reveal(`Restore ${bucket}`, [...pasting(job, bucket, 'restore'),
-    'It copies the last good backup into a new folder, and changes none of your files. For another computer or an earlier day, follow the recovery sheet.']);
+  return reveal(`Restore ${bucket}`, ['For some files, an earlier day or another computer, choose Open instead.', ...pasting(job, bucket, 'restore'),
+    `It copies the last good backup into a new folder, and changes none of your files. ${job.version >= JOB_WITH_ROOM_CHECK ? 'It checks first that there is room.'
+      : 'Check first that the disk has room for all of it: this computer’s job does not.'}`]);
 }
 
 /** @param {string} bucket */
@@ -168,11 +172,11 @@ export async function repair(bucket) {
   const { job, fault, kind } = await inventory.find(bucket).catch(() => null) ?? {};
   const again = button('Set it up again', () => { byId('notice-close').click(); attempt('Set it up again', () => renew(bucket)); });
   if (!job) {
-    reveal(`Repair ${bucket}`, [kind === 'job' ? `Its files were removed. Bring them back under Files: open ${bucket}, and choose History. Otherwise set it up again, which starts anew.`
+    reveal(`Repair ${bucket}`, [kind === 'job' ? `Its files were removed. Bring them back under Files: open ${bucket}, and choose History or Undo damage. Otherwise set it up again, which starts anew.`
       : 'Switch that computer or phone on, connect it to your home network, and run its backup program. If this page has set the backup up, you can do that again.', again]);
     return;
   }
-  reveal(`Repair ${bucket}`, [...fault?.state === 'damaged' ? [`If parts of it were removed by mistake, first bring them back: under Files, open ${bucket}, and choose History.`] : [],
+  reveal(`Repair ${bucket}`, [...fault?.state === 'damaged' ? [`If parts of it were removed by mistake, first bring them back: under Files, open ${bucket}, and choose Undo damage.`] : [],
     ...pasting(job, bucket, 'repair'), 'It names what is wrong, backs up again, and asks before it gives anything up.',
     ...job.version >= JOB_WITH_MODES && !fault ? ['If it does not find the ring, for example after a change of router, give it the address:', command(job, bucket, `address ${access.host()}`)] : [], again]);
 }

@@ -42,18 +42,22 @@ function go(wanted) {
   byId('file-path').focus();
 }
 
-/** @param {import('./retention.js').History} history */
-function pickTime({ oldest_ms: oldestMs }) {
+/**
+ * @param {import('./retention.js').History} history
+ * @param {Partial<import('./dialog.js').Form>} words
+ * @param {(past: Past) => unknown} onPicked
+ */
+function pickTime({ oldest_ms: oldestMs }, { title = 'Show the files as they were', word = 'Show' } = {}, onPicked = go) {
   const proposedMs = past.timeMs ?? Math.min(Date.now(), Math.max(Date.now() - 86400000, oldestMs + 60000));
   edit({
-    title: 'Show the files as they were',
-    word: 'Show',
+    title,
+    word,
     fields: [{ name: 'time', label: 'Date and time', type: 'datetime-local', value: new Date(proposedMs - new Date(proposedMs).getTimezoneOffset() * 60000).toISOString().slice(0, 16), hint: `History reaches back to ${moment(oldestMs + 999)}.` },
       { name: 'isPartial', label: 'Show what is left of that time', type: 'checkbox', when: ({ time }) => new Date(time).getTime() < oldestMs }],
     async submit({ time, isPartial }) {
       const timeMs = new Date(time).getTime();
       if (!(timeMs >= (isPartial ? 1 : oldestMs) && timeMs <= Date.now())) throw new Failure(`Choose a time between ${moment(oldestMs + 999)} and now.`);
-      go({ timeMs, isPartial: timeMs < oldestMs });
+      onPicked({ timeMs, isPartial: timeMs < oldestMs });
     },
   });
 }
@@ -108,8 +112,9 @@ export async function showVersions({ bucket, key }) {
  * Returns the text and the buttons of a warning.
  * @param {import('./retention.js').History} history
  * @param {import('./retention.js').Warning} warning
+ * @param {boolean} isBackup
  */
-function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeMs, by }) {
+function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeMs, by }, isBackup) {
   const before = { timeMs, isPartial: timeMs < oldestMs };
   const accept = () => ask('Accept the change?', ['This warning ends, and the old files expire as usual.'], 'Accept',
     () => call('_set_history', { bucket, dismiss: true, as_of: timeMs }).then(() => reload(false)));
@@ -119,7 +124,7 @@ function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeM
   return [make('p', {}, `${many(files, 'file')} were replaced or removed after ${moment(timeMs)}${retention.byText(by)}. If you did not mean that, stop the program that writes here, and undo it.`),
     ...by.filter((it) => it.revocable).map((it) => button(`Revoke ${it.text}…`, () => revoke(it))),
     button('Undo…', () => undo.restore({ bucket, key: '' }, before), 'strong'),
-    button('Show them as they were', () => go(before)),
+    !isBackup && button('Show them as they were', () => go(before)),
     owner.rules() && button('I meant that…', accept), owner.rules() && button('This is normal…', acceptAll)];
 }
 
@@ -135,19 +140,22 @@ const showNormal = ({ name: bucket, normal }) => ask('Warn about these changes a
 /**
  * Shows the buttons and notices for the past of a folder.
  * @param {Place} folder
+ * @param {boolean} isBackup Its parts are not shown, so it has only a way to undo their loss.
  */
-export function show(folder) {
+export function show(folder, isBackup) {
   const { bucket } = folder;
   const history = retention.of(bucket);
   const { isTrash, timeMs } = past;
   const configure = () => retention.configure(bucket, () => reload(false));
-  render(byId('file-past'), [folder, past, history?.oldest_ms, owner.rules()], () => (bucket === '' ? [] : [
-    history && !isShown() ? button('History', () => go({ isTrash: true })) : null,
+  render(byId('file-past'), [folder, past, history?.oldest_ms, owner.rules(), isBackup], () => (bucket === '' ? [] : [
+    ...!history || isShown() ? [] : !isBackup ? [button('History', () => go({ isTrash: true }))]
+      : [button('Undo damage…', () => pickTime(history, { title: 'When was the backup last intact?', word: 'Continue' }, (time) => { undo.restore(folder, time); })),
+        ...owner.rules() ? [button('How long to keep…', configure), button('Empty the history…', () => undo.purge(bucket))] : []],
     !history && owner.rules() && button('Keep history…', configure),
   ]));
   const warnings = history?.warnings ?? [];
   byId('file-notice').hidden = !isShown() && warnings.length === 0;
-  render(byId('file-notice'), [folder, past, warnings, history?.normal, owner.rules()], () => {
+  render(byId('file-notice'), [folder, past, warnings, history?.normal, owner.rules(), isBackup], () => {
     if (isShown()) {
       return [make('p', {}, isTrash ? 'These files were removed. A moved file leaves its old name here. For a replaced file, choose History in its own menu.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
         past.isThinned && make('p', {}, undo.THINNED),
@@ -159,6 +167,6 @@ export function show(folder) {
           ...owner.rules() ? [button('How long to keep…', configure, 'plain'), button('Empty the history…', () => undo.purge(bucket), 'plain')] : [])];
     }
     return history ? [warnings.length > 1 && make('p', {}, 'Accept the changes that you meant, and undo the earliest of the others.'),
-      ...warnings.flatMap((it) => noticeOf(history, it))] : [];
+      ...warnings.flatMap((it) => noticeOf(history, it, isBackup))] : [];
   });
 }

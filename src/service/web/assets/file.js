@@ -14,9 +14,11 @@ import * as drive from './drive.js';
 import * as earlier from './earlier.js';
 import * as job from './job.js';
 import * as owner from './owner.js';
+import * as repository from './repository.js';
 import * as retention from './retention.js';
 import * as router from './router.js';
 import * as space from './space.js';
+import * as unlock from './unlock.js';
 import * as upload from './upload.js';
 
 /**
@@ -40,6 +42,8 @@ let buckets = null;
 let rows = null;
 let isComplete = false;
 let isGrid = false;
+/** The folder is a restic repository, whose parts are not among the rows. */
+let isBackup = false;
 /** @type {?boolean} The user's choice for this bucket. Without one, a folder of mostly pictures is a grid. */
 let wantsGrid = null;
 /** The index of the first row that is shown. */
@@ -59,7 +63,7 @@ const shownRows = () => rows?.slice(first, first + pageRows()) ?? [];
 const selection = () => shownRows().filter((it) => selected.has(it.name));
 const currentBucket = () => buckets?.find((it) => it.name === folder.bucket);
 const mayChange = (bucket = folder.bucket) => owner.writes() && bucket !== CHUNK_BUCKET && !earlier.isShown();
-const mayUpload = () => mayChange() && folder.bucket !== '' && (buckets === null || currentBucket() !== undefined);
+const mayUpload = () => mayChange() && folder.bucket !== '' && !isBackup && (buckets === null || currentBucket() !== undefined);
 
 export function start() {
   const reload = () => {
@@ -76,6 +80,7 @@ export function start() {
   byId('file-new-bucket').onclick = change.newBucket;
   byId('file-new-folder').onclick = () => change.newFolder(folder);
   byId('file-public').onclick = () => change.setPublic(folder.bucket, !currentBucket()?.public);
+  byId('file-open').onclick = () => unlock.open(repository.nameOf(folder));
   byId('file-drive').onclick = drive.connect;
   byId('file-layout').onclick = () => {
     wantsGrid = !isGrid;
@@ -133,6 +138,7 @@ export async function load() {
       earlier.leave();
       wantsGrid = null;
     }
+    isBackup = false;
     [folder, search.value] = [wanted, ''];
     reset();
   }
@@ -167,9 +173,16 @@ async function list() {
     if (mine !== loads) return;
     buckets = all;
     const found = folder.bucket === '' ? all.map(bucketRow).filter(matcher(text)) : [];
+    const repositoryOf = repository.finder(folder.bucket);
+    const [above, own] = currentBucket() ? await Promise.all([folder.key, `${folder.key}config`].map(repositoryOf)) : [];
+    if (mine !== loads) return;
+    if (above !== undefined) return location.replace(`#/${routeOf({ ...folder, key: above })}`);
+    isBackup = own !== undefined;
+    if (isBackup) earlier.leave();
     for await (const page of currentBucket() ? rowsOf(folder, text, earlier.current()) : []) {
+      const owners = await Promise.all(page.map((it) => repositoryOf(it.place.key)));
       if (mine !== loads) return;
-      found.push(...page);
+      found.push(...page.filter((_, at) => owners[at] === undefined));
       // A large folder shows its first rows while the others load.
       if (!isComplete && found.length > 2 * (rows?.length ?? 0)) {
         rows = sort([...found], order.value);
@@ -255,7 +268,9 @@ function showControls() {
   byId('file-access').hidden = !bucket?.public;
   render(byId('file-crumbs'), folder, crumbs);
   say(byId('file-time'), earlier.current().isTrash ? 'Removed' : 'Modified');
-  earlier.show(bucket ? folder : { bucket: '', key: '' });
+  byId('file-backup').hidden = !isBackup;
+  byId('file-filter').hidden = isBackup && !rows?.length && !searched;
+  earlier.show(bucket ? folder : { bucket: '', key: '' }, isBackup);
 }
 
 function crumbs() {
@@ -279,7 +294,7 @@ function showRows() {
   const openMenu = body.querySelector('[aria-expanded=true]')?.getAttribute('aria-label');
   const focused = body.contains(document.activeElement) ? document.activeElement?.getAttribute('aria-label') : undefined;
   render(body, [shown, isGrid, owner.writes(), earlier.current(), Boolean(retention.of(folder.bucket))], () => shown.map((row) => rowOf(row, {
-    isTile: isGrid, mayChange: mayChange(row.place.bucket), onSelect: (isSelected) => select([row], isSelected), onView: () => view(rows ?? [], row.name),
+    isTile: isGrid, mayChange: mayChange(row.place.bucket), onSelect: (isSelected) => select([row], isSelected), onView: () => view(rows ?? [], row),
   })));
   // A refresh leaves an open menu open.
   if (openMenu) labelled(openMenu)?.setAttribute('aria-expanded', 'true');
@@ -299,6 +314,7 @@ function showRows() {
 }
 
 function emptyText() {
+  if (isBackup) return '';
   if (searched) return folder.bucket === '' ? 'No bucket has this name. Open one to search its files.' : 'No name here has this text.';
   if (earlier.isShown()) return earlier.current().isTrash ? 'Nothing was removed from here.' : 'Nothing was stored here then.';
   if (currentBucket()?.isRemoved) return 'This bucket was removed. Its files are in its History.';

@@ -6,7 +6,7 @@ import { LIST_ENTRIES_MAX, isMarker } from './object.js';
 /**
  * @typedef {import('./object.js').Place} Place
  * @typedef {object} Row
- * @property {'bucket' | 'folder' | 'file'} kind
+ * @property {'bucket' | 'folder' | 'file' | 'link'} kind
  * @property {Place} place
  * @property {string} name
  * @property {number} [size]
@@ -63,5 +63,5 @@ export async function* rowsOf({ bucket, key: prefix }, search, past) {
 export function sort(rows, order) {
   /** @type {(row: Row) => number} */
   const rank = (row) => (order === 'size' || order === 'timeMs' ? row[order] ?? 0 : 0);
-  return rows.sort((a, b) => Number(a.kind === 'file') - Number(b.kind === 'file') || rank(b) - rank(a) || compare(a.name, b.name));
+  return rows.sort((a, b) => Number(b.kind === 'folder') - Number(a.kind === 'folder') || rank(b) - rank(a) || compare(a.name, b.name));
 }

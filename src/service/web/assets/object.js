@@ -4,8 +4,8 @@ import { call } from './wire.js';
 import { keyText } from './word.js';
 
 /**
- * @typedef {{bucket: string, key: string, query?: string}} Place A file, or a folder if the key is a
- * prefix. The list of buckets has an empty `bucket`. The query selects an earlier version.
+ * @typedef {{bucket: string, key: string, query?: string, url?: string}} Place A file, or a folder if the key is a
+ * prefix. The list of buckets has an empty `bucket`. The query selects an earlier version. A file inside a backup has a URL.
  * @typedef {{key: string, size: number, etag: string, time_ms: number, modified_ms?: number}} Entry
  * @typedef {{objects: Entry[], folders: string[], next: ?string}} Listing
  */
@@ -27,7 +27,8 @@ const encode = (path) => path.split('/').map(encodeURIComponent).join('/');
  * @param {Place} file
  * @param {boolean} [isDownload]
  */
-export function urlOf({ bucket, key, query }, isDownload) {
+export function urlOf({ bucket, key, query, url }, isDownload) {
+  if (url) return isDownload ? `${url}&download` : url;
   // Browsers resolve the segments `.` and `..` of a path, even if they are percent-encoded.
   const isInQuery = key.split('/').some((segment) => segment === '.' || segment === '..');
   const parameters = [isInQuery && `key=${encodeURIComponent(key)}`, query, isDownload && 'download'].filter(Boolean).join('&');

@@ -92,7 +92,7 @@ const claiming = () => ({ first: 'first', card: 'card' }[session.claimed_by] ?? 
 function warn(event) {
   event?.preventDefault();
   dialog.ask('Your browser will warn you', [
-    'Your password is sent encrypted. Your browser does not know this board yet, so '
+    'Nobody else can read your password on its way. Your browser does not know this board yet, so '
       + 'it shows a warning, once for each board.',
     'Choose “Advanced” or “Show details” there, then continue to the page.',
   ], 'Continue', () => { location.href = `${session.https}?enter${location.hash}`; });
@@ -118,7 +118,7 @@ function take(next) {
   say(find('reader-word'), session.owner ? 'owner' : writes() ? 'may write' : 'read only');
   const button = find('reader-act');
   button.hidden = !session.private;
-  say(button, session.owner ? 'Account' : session.claimed ? 'Log in' : 'Claim');
+  say(button, session.owner ? 'Account' : session.claimed ? 'Log in' : 'Set a password');
   const link = find('reader-https');
   link.hidden = session.private;
   link.href = session.https;

@@ -18,6 +18,7 @@ import * as revocation from './revocation.js';
 import * as lookup from './lookup.js';
 import * as message from './message.js';
 import * as notify from './notify.js';
+import * as opened from './opened.js';
 import * as summary from './summary.js';
 import * as owner from './owner.js';
 import * as privacy from './privacy.js';
@@ -34,7 +35,7 @@ import * as zone from './zone.js';
 
 const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
 const LOADERS = {
-  overview: () => [setup, summary, notify].map((it) => it.load()), backups: computers.load, files: file.load, data: bucket.load,
+  overview: () => [setup, summary, notify].map((it) => it.load()), backups: opened.load, files: file.load, data: bucket.load,
   automations: script.load, boards: showBoards, sites: site.load,
   access: access.load, settings: () => [zone, notify, failover].map((it) => it.load()),
 };
@@ -89,7 +90,7 @@ if (!owner.isLocked) {
   check.start();
   space.start(showAll);
   notify.start(summary.show);
-  for (const part of [lookup, board, bucket, file, computers, backup, activity, image, message, script, site, access, summary, setup, failover]) part.start();
+  for (const part of [lookup, board, bucket, file, computers, opened, backup, activity, image, message, script, site, access, summary, setup, failover]) part.start();
   router.start((name, title) => {
     const isFirst = view.name === '';
     view = { name, title };

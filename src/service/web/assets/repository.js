@@ -1,21 +1,50 @@
-// Guards the files of restic repositories against changes on the page.
+// The restic repositories among the files. Files shows each as one backup, and none of its parts.
 
-import { choose } from './dialog.js';
-import * as access from './access.js';
+import { call } from './wire.js';
 
-const PARTS = /(^|\/)(?=(data|index|keys|snapshots)\/|config$)/g;
+/** @typedef {import('./object.js').Place} Place */
+
+/** The name of a repository's own file or folder, from its top. */
+const PART = /^(?:(?:data|index|keys|locks|snapshots)\/|config$|roundel-report\.txt$)/;
+/** The name of a file that restic or the job writes. */
+export const OWN_FILE = /^(?:(?:data\/[\da-f]{2}|index|keys|locks|snapshots)\/[\da-f]{64}|config|roundel-report\.txt)$/;
 
 /**
- * Returns whether these files and folders may be changed. Asks first if one is a repository or a part of one.
- * @param {import('./object.js').Place[]} places They are in one bucket.
+ * Returns whether a folder is a repository.
+ * @param {string} bucket
+ * @param {string} [folder] Empty, or with its slash.
+ * @param {object} [past] The parameters of a listing of an earlier time.
  */
-export async function mayChange(places) {
-  const roots = new Set(places.flatMap(({ key }) => [...key.matchAll(PARTS)].map((it) => key.slice(0, it.index + it[0].length))
-    .concat(/(^|\/)$/.test(key) ? key : [])));
-  for (const root of roots) {
-    if (!await access.isRestic(places[0].bucket, root)) continue;
-    return await choose('This belongs to a backup', ['If you remove, rename or replace any part of it, the backup can no longer be restored.',
-      'To make room, leave it alone: the daily backup removes its old days by itself.'], 'Leave it alone', 'Break the backup') === 'Break the backup';
-  }
-  return true;
+export async function isRestic(bucket, folder = '', past = {}) {
+  const page = await call('_list_objects', { bucket, prefix: `${folder}keys/`, limit: 20, degraded: true, ...past }).catch(() => null);
+  return page?.objects.some((/** @type {{key: string}} */ it) => /keys\/[\da-f]{64}$/.test(it.key)) ?? false;
 }
+
+/**
+ * Returns the folders of which a key would be a part, if they were repositories.
+ * @param {string} key
+ */
+const candidates = (key) => [...key.matchAll(/^|\//g)].map((it) => key.slice(0, it.index + it[0].length)).filter((root) => PART.test(key.slice(root.length)));
+
+/**
+ * Returns a function that finds the repository of which a key is a part. It asks the board once for each folder.
+ * @param {string} bucket
+ * @returns {(key: string) => Promise<string | undefined>}
+ */
+export function finder(bucket) {
+  /** @type {Map<string, Promise<boolean>>} */
+  const known = new Map();
+  return async (key) => {
+    for (const root of candidates(key)) {
+      if (!known.has(root)) known.set(root, isRestic(bucket, root));
+      if (await known.get(root)) return root;
+    }
+    return undefined;
+  };
+}
+
+/**
+ * Returns the name by which a board opens the repository in a folder.
+ * @param {Place} folder
+ */
+export const nameOf = ({ bucket, key }) => `${bucket}/${key}`.slice(0, -1);

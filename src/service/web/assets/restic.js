@@ -14,9 +14,12 @@ import { Failure } from './wire.js';
  * @property {string} addresses The hosts and ports at which the job looks for the ring, with spaces between them.
  */
 
-/** Returns the texts of the four scripts. Most visits need none, so they are no part of the page. */
-async function scripts() {
-  const response = await fetch('/presentation/backup.json', { cache: 'no-cache' }).catch(() => null);
+/**
+ * Returns the texts of the set-up and the job. Most visits need none, so they are no part of the page.
+ * @param {string} system
+ */
+async function scripts(system) {
+  const response = await fetch(`/presentation/backup-${system === 'windows' ? 'ps1' : 'sh'}.json`, { cache: 'no-cache' }).catch(() => null);
   if (!response?.ok) throw new Failure('The board does not answer. Try again.');
   return /** @type {Promise<string[]>} */ (response.json());
 }
@@ -36,16 +39,16 @@ export const assignments = (system, variables) => Object.entries(variables)
 
 /** @param {Plan} plan */
 export async function blockOf({ system, ...rest }) {
-  const [SETUP_SH, JOB_SH, SETUP_PS, JOB_PS] = await scripts();
+  const [setup, job] = await scripts(system);
   const values = Object.entries({ ...rest, folder: rest.folder.replace(/^(~|\$HOME)(?=[/\\]|$)/, '.') });
   if (system === 'windows') {
     const options = values.map(([name, value]) => `-${name} ${psQuoted(value)}`).join(' ');
     // An empty line would end the input of a console.
-    return `& {\n${SETUP_PS}} ${options} -job @'\n${JOB_PS}'@\n`.replaceAll('\n\n', '\n');
+    return `& {\n${setup}} ${options} -job @'\n${job}'@\n`.replaceAll('\n\n', '\n');
   }
   const variables = [['system', system], ...values].map(([name, value]) => `${name}=${shQuoted(value)}\n`).join('');
   // Many shells keep a command that begins with a space out of their history.
-  return ` sh <<'ROUNDEL'\n{\n${variables}job() { cat <<'JOB'\n${JOB_SH}JOB\n}\n${SETUP_SH}} </dev/null\nROUNDEL\n`;
+  return ` sh <<'ROUNDEL'\n{\n${variables}job() { cat <<'JOB'\n${job}JOB\n}\n${setup}} </dev/null\nROUNDEL\n`;
 }
 
 /**

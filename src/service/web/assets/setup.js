@@ -45,7 +45,7 @@ export async function load() {
     const backups = all?.filter((it) => it.state !== 'copy') ?? [];
     const filled = backups.find((it) => it.kind !== 'files' && it.good_ms)?.bucket;
     if (filled && optional?.hasBackup === false) {
-      report('setup-done', `The first backup has arrived in ${filled}. Its recovery sheet is under Backups.`);
+      report('setup-done', `The first backup has arrived in ${filled}. To look at it, choose Open under Backups.`);
       summary.load();
     }
     if (program && !isFinished) optional = { hasZone: Boolean(program.zone), hasTarget: Boolean(notify.targets()?.length), hasBackup: Boolean(filled), awaited: all ? backups.find((it) => it.state === 'waiting')?.bucket : awaited() };
@@ -76,7 +76,7 @@ export function show() {
     [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', () => notify.add(load)],
     [retention.isUsed(), 'Protect your files from mistakes', 'If you or a program removes the wrong files, you can undo that for 30 days.',
       'Keep history', () => retention.recommend(load)],
-    [optional?.hasBackup === true, 'Back up this computer', awaited() ? `Waiting for the first backup in ${awaited()}.` : 'Paste one block into a terminal, and your files are backed up every day.',
+    [optional?.hasBackup === true, 'Back up this computer', awaited() ? `Waiting for the first backup in ${awaited()}.` : 'Paste one text into a terminal, and your files are backed up every day.',
       awaited() ? 'Show the steps again' : 'Back up this computer', () => computers.attempt('Back up this computer', () => computer.backUp(awaited()))],
   ];
   // The disk of a board that is accepted later is the only step that is left.

@@ -7,6 +7,10 @@ import { assignments } from './restic.js';
 import * as access from './access.js';
 import * as inventory from './inventory.js';
 
+/** The daily job leaves out a folder that has a file with this name and this text. */
+const [TAG, SIGNATURE] = ['restored/CACHEDIR.TAG', 'Signature: 8a477f597d28d172789f06886806bc55'];
+const [MARK_SH, MARK_PS] = [`mkdir -p restored; echo '${SIGNATURE}' >${TAG}`, `New-Item -Force ${TAG} -Value '${SIGNATURE}'`];
+
 /** @param {string} text */
 const paragraph = (text) => make('p', {}, ...quoted(text));
 
@@ -33,19 +37,24 @@ function showSheet(bucket, backup, variables) {
   const restore = '--no-lock restore latest --target restored';
   say(byId('sheet-title'), `Recovery sheet: ${bucket}`);
   byId('sheet-texts').replaceChildren(
-    paragraph(`This backup is in the bucket \`${bucket}\` of the roundel ring at \`https://${access.host()}\`. Keep the sheet safe, and away from the computer. Made on ${new Date().toLocaleDateString('en-GB', { dateStyle: 'long' })}.`),
-    ...backup?.job?.folders.length ? [make('p', {}, `It has ${backup.job.folders.join(', ')}${backup.computer ? ` of the computer ${backup.computer}` : ''}.`)] : [],
+    paragraph(`Keep this sheet safe, and away from the computer. Made on ${new Date().toLocaleDateString('en-GB', { dateStyle: 'long' })}.`),
+    ...backup?.job?.folders.length ? [make('p', {}, `The backup has ${backup.job.folders.join(', ')}${backup.computer ? ` of the computer ${backup.computer}` : ''}.`)] : [],
     make('p', { class: 'blank' }, 'Password of the backup:'),
-    paragraph(`Nothing can be restored without it. The computer has it in \`roundel/backups/${backup?.state === 'copy' ? 'NAME' : bucket}/password\`, below \`~/.config\` or \`%LOCALAPPDATA%\`.`),
-    make('h3', {}, 'Restore on a new computer'),
-    paragraph('Do this before you set up its backup. Join your home network, and install restic (restic.net). On Linux or macOS, type:'),
-    commands(...assignments('linux', variables), `restic --insecure-tls ${restore}`),
-    paragraph('On Windows, in PowerShell. There the program may be called `restic_VERSION_windows_amd64.exe`:'),
-    commands(...assignments('windows', variables), `restic --insecure-tls ${restore}`),
-    paragraph('Your files appear in the folder `restored`. For an earlier day, or if files are missing, run `restic --insecure-tls --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, open the ring’s page (`roundel.local`), and get a new sheet under Backups.'),
-    make('h3', {}, 'Restore from a disk, if no board works'),
-    paragraph('Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. `lsblk` shows its largest partition, here `sdb1`:'),
-    commands('sudo mount -o ro /dev/sdb1 /mnt', `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', `restic -r saved/files/${bucket} ${restore}`));
+    paragraph('Nothing can be restored without it. If you have not written it down yet, see below the line.'),
+    make('h3', {}, 'Get your files back'),
+    make('ol', {}, ...[`At home, on any phone or computer, go to \`https://${access.host()}\`, or else to \`roundel.local\`. Log in.`,
+      `Under Backups, find \`${bucket}\`, and choose Open.`, 'Type the password above. Choose a day, and download a file, a folder or everything.'].map((it) => make('li', {}, ...quoted(it)))),
+    make('div', { id: 'sheet-commands' },
+      paragraph(`The computer keeps the password in \`roundel/backups/${backup?.state === 'copy' ? 'NAME' : bucket}/password\`, below \`~/.config\` or \`%LOCALAPPDATA%\`.`),
+      make('h3', {}, 'If the page cannot open it'),
+      paragraph('Install restic (restic.net) on a computer that has room for the whole backup. On Linux or macOS, type:'),
+      commands(...assignments('linux', variables), MARK_SH, `restic --insecure-tls ${restore}`),
+      paragraph('On Windows, in PowerShell. There the program may be called `restic_VERSION_windows_amd64.exe`, and an error about a timestamp does no harm:'),
+      commands(...assignments('windows', variables), MARK_PS, `restic --insecure-tls ${restore}`),
+      paragraph('Your files appear in the folder `restored`, which is not backed up. For an earlier day, or if files are missing, run `restic --insecure-tls --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, get a new sheet under Backups.'),
+      make('h3', {}, 'If only a disk is left'),
+      paragraph('Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. `lsblk` shows its largest partition, here `sdb1`:'),
+      commands('sudo mount -o ro /dev/sdb1 /mnt', `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', MARK_SH, `restic -r saved/files/${bucket} ${restore}`)));
   // During the set-up, the job has not reported yet.
   byId('sheet-question').hidden = !backup || !(backup.needs_sheet || (!backup.job && backup.state === 'waiting'));
   report('sheet-fault', '');

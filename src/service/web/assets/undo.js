@@ -1,10 +1,11 @@
 // Restores files from a bucket's history, and drops old versions. Both show first what they will do.
 
 import { Failure, call } from './wire.js';
-import { bytes, many, moment } from './word.js';
+import { bytes, keyText, many, moment } from './word.js';
 import { choose } from './dialog.js';
-import { run } from './job.js';
-import { titleOf } from './object.js';
+import { each, run } from './job.js';
+import { pagesOf, titleOf } from './object.js';
+import { OWN_FILE, isRestic } from './repository.js';
 import * as retention from './retention.js';
 
 /** @typedef {Record<string, number>} Sums */
@@ -57,6 +58,7 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
   const culprits = suspects.length > 1 ? await chooseAmong(suspects) : undefined;
   if (culprits === '') return 'Nothing was restored.';
   const params = { bucket: place.bucket, path: place.key, as_of: timeMs, partial: isPartial, by: culprits };
+  if (await wasBackup(place, timeMs, isPartial)) return restoreBackup(place, params, signal, report);
   const next = history?.warnings.filter((it) => it.time_ms >= (timeMs ?? 0))[1];
   let by = '';
   const plan = await repeat('_undo_objects', { ...params, count: true }, signal, (_, text) => { by = text; });
@@ -74,6 +76,55 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
   const done = await repeat('_undo_objects', { ...params, all: answer === WITH_ALL, remove_new: answer === WITH_REMOVAL }, signal, (it) => report(`${describe(it)} …`));
   return [`${signal.aborted ? 'Cancelled: ' : ''}${describe(done)}.`, ...leftOut(done)].join(' ');
 });
+
+/**
+ * Returns whether a folder is a restic repository, or was one at that time.
+ * @param {import('./object.js').Place} place
+ * @param {number} [timeMs]
+ * @param {boolean} [isPartial]
+ */
+const wasBackup = async ({ bucket, key }, timeMs, isPartial) => await isRestic(bucket, key) || (timeMs && isRestic(bucket, key, { as_of: timeMs, partial: isPartial }));
+
+/**
+ * Brings the parts of a repository back. A newer part may be all that a later day has, so none is removed.
+ * @param {import('./object.js').Place} place
+ * @param {{as_of?: number}} params
+ * @param {AbortSignal} signal
+ * @param {(text: string) => void} report
+ */
+async function restoreBackup(place, params, signal, report) {
+  const since = params.as_of ? ` since ${moment(params.as_of)}` : '';
+  const texts = [`This brings back the parts of the backup that were removed or overwritten${since}. Nothing is removed, so newer days stay.`];
+  if (!await choose(`Undo the damage to ${titleOf(place)}?`, texts, 'Undo')) return '';
+  const done = await repeat('_undo_objects', { ...params, all: true }, signal, (it) => report(`${many(it.restored + it.reverted, 'part')} …`));
+  // An undo to a time leaves out what was written after it, and then removed.
+  const later = done.later && !signal.aborted ? (await repeat('_undo_objects', { bucket: place.bucket, path: place.key }, signal)).restored : 0;
+  const parts = done.restored + done.reverted + later;
+  // The history offers to drop an attacker's files only if the undo is the last change.
+  if (await removeForeign(place, params.as_of ?? Infinity, signal)) await repeat('_undo_objects', params, signal);
+  return parts ? `${signal.aborted ? 'Cancelled: ' : ''}${many(parts, 'part')} came back. Open the backup, and check your files.` : `No part was removed or overwritten${since}.`;
+}
+
+/**
+ * Offers to remove the newer files in a repository that restic cannot have written, such as encrypted copies of its parts.
+ * Returns whether it has.
+ * @param {import('./object.js').Place} place
+ * @param {number} sinceMs
+ * @param {AbortSignal} signal
+ */
+async function removeForeign(place, sinceMs, signal) {
+  const keys = [];
+  for await (const page of pagesOf(place, signal)) {
+    const newer = page.filter((it) => it.time_ms > sinceMs).map((it) => it.key.slice(place.key.length));
+    // Only the end of a name counts, since another repository may be below this one.
+    keys.push(...newer.filter((key) => ![1, 2, 3].some((count) => OWN_FILE.test(key.split('/').slice(-count).join('/')))));
+  }
+  if (keys.length === 0 || signal.aborted) return false;
+  const texts = [`Files that are no part of the backup were added since then, such as ${keyText(keys[0], 60)}. After an attack, remove them. Cancel keeps them.`];
+  if (!await choose(`Remove ${many(keys.length, 'other file')}?`, texts, 'Remove')) return false;
+  await each(keys, 4, signal, (key) => call('_remove_object', { ...place, key: place.key + key }));
+  return true;
+}
 
 /**
  * Returns the ids of the keys that the owner blames, if several took part in an undone change.

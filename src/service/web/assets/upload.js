@@ -7,7 +7,6 @@ import { hasContent } from './equal.js';
 import { each, run } from './job.js';
 import { pagesOf, titleOf } from './object.js';
 import { send, untilWritable } from './transfer.js';
-import * as repository from './repository.js';
 import * as retention from './retention.js';
 
 /**
@@ -131,8 +130,7 @@ async function approved(folder, sources, job) {
     'Keep both', others.some((it) => !it.isStored) ? 'Skip existing' : undefined, 'Replace');
   if (answer === 'Keep both') return keepBoth(folder, sources, taken, job);
   if (answer !== 'Replace') return answer ? others : [];
-  const isAgreed = await repository.mayChange([...taken].map((path) => ({ ...folder, key: folder.key + path })));
-  return isAgreed ? sources.map((it) => ({ ...it, mayReplace: taken.has(it.path) })) : [];
+  return sources.map((it) => ({ ...it, mayReplace: taken.has(it.path) }));
 }
 
 /**

@@ -25,11 +25,11 @@ export const tagOf = ({ kind, name }) => (kind === 'file' ? TAGS.find(([, patter
 
 /**
  * @param {Row[]} rows The listing, whose order *Next* follows.
- * @param {string} name
+ * @param {Row} row
  */
-export function view(rows, name) {
+export function view(rows, { place }) {
   const files = rows.filter(tagOf);
-  let at = files.findIndex((it) => it.name === name);
+  let at = files.findIndex((it) => it.place.key === place.key);
   /** @param {number} by */
   const step = (by) => {
     at = (at + by + files.length) % files.length;

@@ -1,8 +1,9 @@
 # The daily backup to a roundel ring. Its settings, password and log are in the same folder.
-# Without a mode it backs up once a day. The modes are now, repair, restore, address HOST[:PORT],
-# and schedule and remove, which install and remove the task.
+# Without a mode it backs up once a day. The modes are now, repair, restore [DAY] [FOLDER] [to PLACE],
+# address HOST[:PORT], and schedule and remove, which install and remove the task.
 # The ring gets a report with counts, the computer's name and the chosen folders, but no names of files.
-param([string]$mode, [string]$newAddress)
+param([string]$mode, [Parameter(ValueFromRemainingArguments)][string[]]$words = @())
+$newAddress = "$words"
 $here, $bucket, $restic = $PSScriptRoot, (Split-Path -Leaf $PSScriptRoot), "$PSScriptRoot/restic.ps1"
 $today, $now = (Get-Date -Format yyyy-MM-dd), [DateTimeOffset]::UtcNow.ToUnixTimeSeconds()
 $task, $run = "roundel-backup-$bucket", "powershell -ExecutionPolicy Bypass -File `"$PSCommandPath`""
@@ -12,6 +13,9 @@ $patience = 60
 $commandSecondsMax = 86400
 # More unreadable files than this are a problem.
 $lockedMax = 20
+# restic's errors in a restore that leave every file's content complete, and those that prove damage.
+$harmless = ': (failed to restore timestamp|error restoring (creation time|file attributes|security descriptor)|set EA failed|lchown|chmod|UtimesNano|symlink)[: ]'
+$damage = 'not found in (repository|pack)|ciphertext verification|wrong (data|hash)|invalid hash|decompressing blob|Unknown blob|key does not exist'
 
 function Save([string]$name, [string[]]$lines = @()) { [IO.File]::WriteAllLines("$here/$name", [string[]]@($lines | Where-Object { $_ })) }
 function Load([string]$name) { if ([IO.File]::Exists("$here/$name")) { [IO.File]::ReadAllLines("$here/$name") -ne '' } }
@@ -150,7 +154,7 @@ function Finish([string]$state, [string]$message) {
     Save cause $message
     $counts = 'good_s', 'verified_s', 'files', 'bytes', 'locked', 'closed' | ForEach-Object { "$_=$(Number $_)" }
     $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(ReadFolders | ForEach-Object { "folder=$_" })
-    $text = (@("state=$state", 'job=2', "computer=$([Environment]::MachineName)", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
+    $text = (@("state=$state", 'job=3', "computer=$([Environment]::MachineName)", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
     $report = [Text.Encoding]::UTF8.GetBytes($text)[0..3999]
     [IO.File]::WriteAllBytes("$here/report", $report)
     Signed (Load host) roundel-report.txt '-X', 'PUT', '-H', 'Content-Type: text/plain', '--data-binary', '@report' $report >$null
@@ -262,7 +266,7 @@ function Judge([object]$summary) {
     if (-not $files) { Finish failed 'The backup holds NO FILES. Those that are only in the cloud are left out.' }
     if ($files * 3 -lt (Number files) * 2 -or $bytes * 3 -lt (Number bytes) * 2) {
         "The backup has SHRUNK from $(Number files) files and $(Number bytes) bytes to $files and $bytes."
-        if (-not (Agrees 'Did you remove them on purpose?')) { Finish shrunk 'Files are MISSING. All earlier backups are kept. On the web page choose Restore, or Repair if you removed the files on purpose.' }
+        if (-not (Agrees 'Did you remove them on purpose?')) { Finish shrunk 'Files are MISSING. All earlier backups are kept. On the web page choose Open to get them back, or Repair if you removed the files on purpose.' }
     }
     Save files $files; Save bytes $bytes; Save snapshot $summary.snapshot_id; Save good_s $now
 }
@@ -332,6 +336,81 @@ function BackUp {
     Finish good "The backup is good: $(Number files) files."
 }
 
+# Returns the last snapshot of a day, or else the wanted one.
+function ChooseSnapshot([string]$day, [string]$wanted) {
+    $time, $id, $days, $isWanted = '', '', @(), $false
+    foreach ($it in [regex]::Matches("$(Restic --no-lock snapshots --json)", '"(time|original|id)":"([^"]*)')) {
+        $name, $value = $it.Groups[1].Value, $it.Groups[2].Value
+        if ($name -eq 'time') { $time, $isWanted = $value.Substring(0, 10), $false; $days += $time; continue }
+        $isWanted = $isWanted -or $value.StartsWith($wanted)
+        if ($name -eq 'id' -and ($time -eq $day -or (-not $day -and $isWanted))) { $id = $value }
+    }
+    if ($id) { return $id }
+    if ($day) { @("There is no backup of $day. These days have one:") + ($days | Sort-Object -Unique) | Write-Host; exit 1 }
+    Write-Host 'The last good backup was not found, so you get the newest. It may LACK FILES.'
+    'latest'
+}
+
+# A full disk would also stop the backups. So a tenth of it, or a gigabyte, must stay free.
+function CheckRoom([string]$id, [string]$folder, [string]$place) {
+    [long]$needed = 0
+    Restic --no-lock ls --json --recursive $id $folder | ForEach-Object { if ($_ -match '"path":') { $needed += 4096 + [long]('0' + [regex]::Match($_, '(?<="size":)\d+').Value) } }
+    if (-not $needed -and -not $LASTEXITCODE) { "That backup has no $folder. Give another day, or search for it: choose Open under Backups on the web page."; exit 1 }
+    # A network share has no drive.
+    try { $disk = [IO.DriveInfo]::new($place) } catch { "The room in $place is unknown. This needs $([long]($needed / 1e6) + 1) MB."; return }
+    $free = [Math]::Max(0.0, $disk.AvailableFreeSpace - [Math]::Min(1e9, $disk.TotalSize / 10))
+    if ($needed -le $free) { return }
+    "NOTHING was restored. It needs $([long]($needed / 1e6) + 1) MB, and $place can spare $([long]($free / 1e6)) MB."
+    "Restore one folder, as in: $run restore Documents", "Or use another disk, as in: $run restore to E:\", 'For single files, choose Open under Backups on the web page.'
+    exit 1
+}
+
+# restic fails alike for a date that it cannot set, a full disk and a damaged backup. Ends the run unless all files are there.
+function JudgeRestore([string[]]$said, [string]$id, [string]$target) {
+    $serious = @($said -match '^(ignoring error|Fatal)' -notmatch "$harmless|There were \d+ errors")
+    if (-not $serious -and $said -match $harmless) { return 'Some dates, permissions or links could not be set. The content of every file is complete.' }
+    $(if ($serious) { $serious } else { $said }) | Select-Object -Last 10
+    "NOT ALL files are in $target, and some there may be incomplete."
+    if ($said -match 'no space left|not enough space|disk is full') {
+        "The disk is full. Delete that folder now, or the daily backup fails. Then use another disk, as in: $run restore to E:\"
+    } elseif ($said -match $damage) {
+        Save check-options '--read-data'; Save retry $id; Save retry_s $now
+        'The backup is DAMAGED. Keep that folder, choose Repair on the web page, and restore again.'
+    } else { 'The reason is above. Restore again. If that fails too, choose Open under Backups on the web page.' }
+    exit 1
+}
+
+function Restore {
+    $day, $folder, $place = '', '/', $HOME
+    $absolute = { Resolve ([IO.Path]::GetFullPath([IO.Path]::Combine($HOME, ($args[0] -replace '^~([/\\]|$)' -replace '"$')))) }
+    for ($at = 0; $at -lt $words.Count; $at++) {
+        if ($words[$at] -match '^\d{4}-\d\d-\d\d$') { $day = $words[$at] }
+        elseif ($words[$at] -eq 'to' -and $words[$at + 1]) { $place = & $absolute $words[++$at] }
+        elseif ($folder -ne '/') { 'Give a day as in 2026-12-22, and one folder. Put a name with spaces in quotes.'; exit 2 }
+        # A snapshot has C:\Users as /C/Users.
+        else { $folder = (& $absolute $words[$at]) -replace '^(\w):', '/$1' -replace '\\', '/' -replace '(?<=.)/$' }
+    }
+    if (-not [IO.Directory]::Exists($place)) { "There is no folder $place to restore into."; exit 1 }
+    FindRing
+    # For a week, a restore that has failed is tried again. A repair may have replaced its snapshot.
+    $retry = @(if (-not $day -and $now - (Number retry_s) -lt 604800) { Load retry })
+    $id = ChooseSnapshot $day ($retry + @(Load snapshot) + 'none')[0]
+    CheckRoom $id $folder $place
+    $target = [IO.Directory]::CreateDirectory((Join-Path $place "restored-$(Get-Date -Format yyyy-MM-dd-HHmmss)")).FullName
+    [IO.File]::WriteAllText("$target/CACHEDIR.TAG", 'Signature: 8a477f597d28d172789f06886806bc55')
+    $only = @(if ($folder -ne '/') { '--include', ($folder -replace '[[*?]', '[$0]') })
+    "Restoring into $target. A large backup takes hours."
+    $said = @(Supervise (Load host) { $false } (@('--no-lock', 'restore', $id, '--target', $target) + $only))
+    if ($LASTEXITCODE) { JudgeRestore $said $id $target }
+    "Your files are in $([IO.Path]::GetFullPath($target + $folder.TrimEnd('/')))"
+    if ($retry) { 'This is the backup that had failed. If you gave up files, they are EMPTY OR INCOMPLETE in it, so overwrite none of yours.' }
+    if ($retry -and $folder -eq '/') { Save retry }
+    'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
+    if (-not $day -and (Load report) -match '^state=(incomplete|shrunk|damaged)$') {
+        'A NEWER backup exists, which lacks files. To get files from it too, choose Open under Backups on the web page.'
+    }
+}
+
 Set-Location -LiteralPath $here
 switch ($mode) {
     'address' { SetAddress ($newAddress -replace '^.*://' -replace '/.*'); exit 0 }
@@ -343,33 +422,9 @@ switch ($mode) {
         exit 0
     }
     '' { Save started $now }
-    { $_ -notin '', 'now', 'repair', 'restore', 'locked' } { 'The modes are now, repair, restore, address HOST[:PORT], schedule and remove.'; exit 2 }
+    { $_ -notin '', 'now', 'repair', 'restore', 'locked' } { 'The modes are now, repair, restore [DAY] [FOLDER] [to PLACE], address HOST[:PORT], schedule and remove.'; exit 2 }
 }
-if ($mode -eq 'restore') {
-    FindRing
-    $target = Join-Path $HOME "restored-$(Get-Date -Format yyyy-MM-dd-HHmmss)"
-    # For a week, a restore that has failed is tried again. A repair may have replaced its snapshot.
-    $retry = @(if ($now - (Number retry_s) -lt 604800) { Load retry })
-    $wanted = "$(($retry + @(Load snapshot) + 'none')[0])*"
-    $snapshots = & $restic --no-lock snapshots --json | ConvertFrom-Json
-    $ids = @($snapshots | Where-Object { $_.id -like $wanted -or $_.original -like $wanted } | ForEach-Object { $_.id })
-    if (-not $ids) { 'The last good backup was not found, so you get the newest. It may LACK FILES.' }
-    [IO.File]::WriteAllText("$([IO.Directory]::CreateDirectory($target).FullName)/CACHEDIR.TAG", 'Signature: 8a477f597d28d172789f06886806bc55')
-    & $restic --no-lock restore ($ids + 'latest')[0] --target $target
-    if ($LASTEXITCODE) {
-        Save check-options '--read-data'; Save retry $ids; Save retry_s $now
-        "NOT ALL files are in $target. Keep that folder, choose Repair on the web page, and restore again."
-        exit 1
-    }
-    "Your files are in $target"
-    if ($retry) { 'This is the backup that had failed. If you gave up files, they are EMPTY OR INCOMPLETE in it, so overwrite none of yours.' }
-    Save retry
-    'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
-    if ((Load report) -match '^state=(incomplete|shrunk|damaged)$') {
-        "A NEWER backup exists, which lacks files. To get it too, run: & `"$restic`" restore latest --target newer"
-    }
-    exit 0
-}
+if ($mode -eq 'restore') { Restore; exit 0 }
 # The scheduled run calls this script again, to log all output and the result.
 if ($mode -eq 'locked') { BackUp }
 try { $lock = [IO.File]::Open("$here/lock", 'OpenOrCreate', 'ReadWrite', 'None') } catch {

@@ -4,7 +4,8 @@
 #   run                        what the scheduler starts every hour; it backs up once a day
 #   run now                    backs up now
 #   run repair                 repairs the schedule and the backup, and asks before it accepts a loss
-#   run restore                restores the last good backup into a new folder
+#   run restore [DAY] [FOLDER] [to PLACE]
+#                              restores the last good backup, or that of a day such as 2026-12-22, into a new folder
 #   run address HOST[:PORT]    looks for the ring there first
 #   run schedule               installs the schedule
 #   run remove                 removes the schedule, and keeps this folder
@@ -22,6 +23,9 @@ patience_s=60
 # A scheduled restic is ended after this time, not counting sleep. The next run uses what it has stored.
 command_s_max=86400
 [ "$mode" = scheduled ] || command_s_max=none
+# restic's errors in a restore that leave every file's content complete, and those that prove damage.
+harmless=': (failed to restore timestamp|[Ll]chown|[Cc]hmod|[Uu]timesNano|[Ss]ymlink|xattr[.])[^/]*["/: ]'
+damage='not found in (repository|pack)|ciphertext verification|wrong (data|hash)|invalid hash|decompressing blob|Unknown blob|key does not exist'
 
 # number FILE
 number() {
@@ -195,7 +199,7 @@ notify() {
 finish() {
     printf '%s\n' "$2" | tee cause
     {
-        printf '%s\n' "state=$1" job=2 "computer=$(uname -n)" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)"
+        printf '%s\n' "state=$1" job=3 "computer=$(uname -n)" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)"
         for name in good_s verified_s files bytes locked closed; do echo "$name=$(number $name)"; done
         echo "snapshot=$(grep -s . snapshot)"
         echo "links=$(grep -c . links)"
@@ -372,11 +376,98 @@ judge() {
     [ "$files" != 0 ] || finish failed 'The backup holds NO FILES. Those that are only in the cloud are left out.'
     if [ $((files * 3)) -lt $(($(number files) * 2)) ] || [ $((bytes * 3)) -lt $(($(number bytes) * 2)) ]; then
         echo "The backup has SHRUNK from $(number files) files and $(number bytes) bytes to $files and $bytes."
-        agrees 'Did you remove them on purpose?' || finish shrunk 'Files are MISSING. All earlier backups are kept. On the web page choose Restore, or Repair if you removed the files on purpose.'
+        agrees 'Did you remove them on purpose?' || finish shrunk 'Files are MISSING. All earlier backups are kept. On the web page choose Open to get them back, or Repair if you removed the files on purpose.'
     fi
     echo "$files" >files && echo "$bytes" >bytes
     summary snapshot_id >snapshot
     date +%s >good_s
+}
+
+# absolute PATH: like the backup, it follows links. A relative path is in the home folder.
+absolute() (
+    case $1 in /*) it=$1 ;; \~ | \~/*) it=$HOME${1#?} ;; *) it=$HOME/$1 ;; esac
+    rest=
+    until cd -P "${it:-/}" 2>/dev/null; do
+        [ -z "${it##*/}" ] || rest=/${it##*/}$rest
+        it=${it%/*}
+    done
+    printf '%s\n' "${PWD%/}$rest"
+)
+
+# Sets `id` to the last snapshot of `day`, or else to the last good one.
+choose_snapshot() {
+    restic --no-lock snapshots --json | grep -oE '"(time|original|id)":"[^"]*' >days || :
+    if [ -n "$day" ]; then
+        id=$(awk -F'"' -v day="$day" '$2 == "time" { fits = index($4, day) == 1 } fits && $2 == "id" { print $4 }' days | tail -n 1 | grep .) && return
+        echo "There is no backup of $day. These days have one:" && sed -n 's/^"time":"\(.\{10\}\).*/\1/p' days | sort -u && exit 1
+    fi
+    # For a week, a restore that has failed is tried again. A repair may have replaced its snapshot.
+    wanted=$(find retry -mtime -7 -exec cat {} \; 2>/dev/null | grep . || grep -s . snapshot || echo none)
+    id=$(awk -F'"' -v wanted="$wanted" '$2 != "time" && index($4, wanted) == 1 { found = 1 } found && $2 == "id" { print $4; exit }' days | grep .) ||
+        { id=latest && echo 'The last good backup was not found, so you get the newest. It may LACK FILES.'; }
+}
+
+# A full disk would also stop the backups. So a tenth of it, or a gigabyte, must stay free.
+check_room() {
+    needed_kb=$({ ./restic --no-lock ls --json --recursive "$id" "${folder:-/}" 2>/dev/null || echo '"path":'; } |
+        awk '/"path":/ { kb += 4; if (match($0, /"size":[0-9]*/)) kb += substr($0, RSTART + 7, RLENGTH - 7) / 1024 } END { printf "%.0f", kb }')
+    [ "$needed_kb" != 0 ] || { printf 'That backup has no %s. Give another day, or search for it: choose Open under Backups on the web page.\n' "$folder" && exit 1; }
+    free_kb=$(df -Pk "$place/" | awk 'END { for (at = NF; $at !~ /%$/; at--); kept = $(at - 3) / 10; kb = $(at - 1) - (kept < 1e6 ? kept : 1e6); printf "%.0f", (kb > 0 ? kb : 0) }')
+    [ "$needed_kb" -le "$free_kb" ] && return
+    printf '%s\n' "NOTHING was restored. It needs $((needed_kb / 1000 + 1)) MB, and $place/ can spare $((free_kb / 1000)) MB." \
+        "Restore one folder, as in: ~/$run restore Documents" "Or use another disk, as in: ~/$run restore to /media/DISK" \
+        'For single files, choose Open under Backups on the web page.'
+    exit 1
+}
+
+# restic fails alike for a date that it cannot set, a full disk and a damaged backup. Ends the run unless all files are there.
+judge_restore() {
+    grep -aE '^(ignoring error|Fatal)' restore-errors | grep -avE "$harmless|There were [0-9]+ errors" >serious || :
+    if [ ! -s serious ] && grep -aqE "$harmless" restore-errors; then
+        echo 'Some dates, permissions or links could not be set. The content of every file is complete.' && return
+    fi
+    { grep -a . serious || cat restore-errors; } | tail -n 10
+    printf 'NOT ALL files are in %s, and some there may be incomplete.\n' "$target"
+    if grep -aqE 'no space left|quota exceeded' restore-errors; then
+        echo "The disk is full. Delete that folder now, or the daily backup fails. Then use another disk, as in: ~/$run restore to /media/DISK"
+    elif grep -aqE "$damage" restore-errors; then
+        : >unrestored && echo "$id" >retry
+        echo 'The backup is DAMAGED. Keep that folder, choose Repair on the web page, and restore again.'
+    else
+        echo 'The reason is above. Restore again. If that fails too, choose Open under Backups on the web page.'
+    fi
+    exit 1
+}
+
+# restore [DAY] [FOLDER] [to PLACE]
+restore() {
+    day='' folder='' wanted=none place=$HOME
+    while [ $# -gt 0 ]; do
+        case $1 in
+        [0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]) day=$1 ;;
+        to) shift && place=$(absolute "${1:?Give the folder to restore into.}") ;;
+        *) [ -z "$folder" ] || { echo 'Give a day as in 2026-12-22, and one folder. Put a name with spaces in quotes.' && exit 2; }
+            folder=$(absolute "$1") ;;
+        esac
+        shift
+    done
+    [ -d "$place/" ] || { printf 'There is no folder %s to restore into.\n' "$place" && exit 1; }
+    find_ring
+    choose_snapshot
+    check_room
+    target=$place/restored-$(date +%F-%H%M%S)
+    mkdir "$target" && echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$target/CACHEDIR.TAG"
+    [ -z "$folder" ] || set -- --include "$(printf '%s\n' "$folder" | LC_ALL=C sed 's/[][*?\\]/\\&/g')"
+    ./restic --no-lock restore "$id" --target "$target" "$@" 2>restore-errors || judge_restore
+    printf 'Your files are in %s\n' "$target$folder"
+    if grep -qsxF "$wanted" retry; then
+        echo 'This is the backup that had failed. If you gave up files, they are EMPTY OR INCOMPLETE in it, so overwrite none of yours.'
+        [ -n "$folder" ] || rm retry
+    fi
+    echo 'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
+    if [ -z "$day" ] && grep -qsxE 'state=(incomplete|shrunk|damaged)' report; then
+        echo 'A NEWER backup exists, which lacks files. To get files from it too, choose Open under Backups on the web page.'
+    fi
 }
 
 case $mode in
@@ -384,31 +475,10 @@ address) set_address "${2:-}"; exit ;;
 schedule) schedule || exit 1; exit ;;
 remove) unschedule; exit ;;
 scheduled) : >started ;;
-now | repair | restore) ;;
+restore) shift && restore "$@"; exit ;;
+now | repair) ;;
 *) sed -n 's/^#   //p' run && exit 2 ;;
 esac
-if [ "$mode" = restore ]; then
-    find_ring
-    target=$HOME/restored-$(date +%F-%H%M%S)
-    # For a week, a restore that has failed is tried again. A repair may have replaced its snapshot.
-    wanted=$(find retry -mtime -7 -exec cat {} \; 2>/dev/null | grep . || grep -s . snapshot || echo none)
-    id=$(restic --no-lock snapshots --json | grep -oE '"(original|id)":"[0-9a-f]*' |
-        awk -F'"' -v wanted="$wanted" 'index($4, wanted) == 1 { found = 1 } found && $2 == "id" { print $4; exit }' | grep .) ||
-        { id=latest && echo 'The last good backup was not found, so you get the newest. It may LACK FILES.'; }
-    mkdir "$target" && echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$target/CACHEDIR.TAG"
-    if ! ./restic --no-lock restore "$id" --target "$target"; then
-        : >unrestored && echo "$id" >retry
-        printf 'NOT ALL files are in %s. Keep that folder, choose Repair on the web page, and restore again.\n' "$target"
-        exit 1
-    fi
-    echo "Your files are in $target"
-    if grep -qsxF "$wanted" retry; then echo 'This is the backup that had failed. If you gave up files, they are EMPTY OR INCOMPLETE in it, so overwrite none of yours.'; fi
-    rm -f retry
-    echo 'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
-    grep -qsxE 'state=(incomplete|shrunk|damaged)' report || exit 0
-    printf 'A NEWER backup exists, which lacks files. To get it too, run: "%s/restic" restore latest --target ~/newer\n' "$PWD"
-    exit
-fi
 # macOS has no flock command.
 exec 9>lock
 flock -n 9 2>/dev/null || perl -e 'open L, ">&=9"; exit !flock L, 6' 2>/dev/null || {
