@@ -79,7 +79,7 @@ pub struct FileArgs {
     #[arg(long, value_name = "N", default_value_t = 10_000,
         value_parser = clap::value_parser!(u64).range(1..))]
     pub listed_objects: u64,
-    /// The size of the backup in rows 35 and 57, and of the files in row 58.
+    /// The size of the backup in rows 35, 57 and 77 to 80, and of the files in row 58.
     #[arg(long, value_name = "MB", default_value_t = 1_000,
         value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub backup_mb: u64,

@@ -91,6 +91,8 @@ pub const ROWS: &[Row] = &[
     file::drive::ROW,
     file::previous::ROW,
     file::slow::PHOTOS_ROW,
+    file::opened::ROW,
+    file::opened::index::ROW,
     grpc::MANY_CLIENTS,
     grpc::EVENT,
     grpc::WATCHES,

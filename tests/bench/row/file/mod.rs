@@ -1,10 +1,12 @@
-//! Rows 31 to 43, 56 to 59 and 62 to 67: files, compared with Garage where it has the same feature.
+//! Rows 31 to 43, 56 to 59, 62 to 67 and 77 to 81: files, compared with Garage where it has the
+//! same feature.
 
 pub mod absent;
 pub mod disk;
 pub mod drive;
 pub mod history;
 pub mod memory;
+pub mod opened;
 pub mod previous;
 pub mod slow;
 pub mod small;

@@ -127,17 +127,30 @@ pub(super) fn measure_beside(
     context: &Context,
     cluster: &Cluster,
     row: u32,
+    names: (&str, &str),
+    figures: &mut Figures,
+) -> Result<(), Fault> {
+    let upload = |is_done: &AtomicBool| upload_until(context, cluster, is_done);
+    measure_during(context, cluster, row, names, figures, upload)
+}
+
+/// Like [`measure_beside`], with any load that runs until its flag is set.
+pub(super) fn measure_during(
+    context: &Context,
+    cluster: &Cluster,
+    row: u32,
     (system, alone): (&str, &str),
     figures: &mut Figures,
+    load: impl FnOnce(&AtomicBool) -> Result<(), Fault> + Send,
 ) -> Result<(), Fault> {
     let has_keys = system == ROUNDEL;
     let without = latencies(cluster, "alone-", has_keys, context.time)?;
     let is_done = AtomicBool::new(false);
     let beside = thread::scope(|scope| {
-        let uploads = scope.spawn(|| upload_until(context, cluster, &is_done));
+        let load = scope.spawn(|| load(&is_done));
         let beside = latencies(cluster, "beside-", has_keys, context.time);
         is_done.store(true, Ordering::Relaxed);
-        uploads.join().expect("a client does not panic").and(beside)
+        load.join().expect("a client does not panic").and(beside)
     })?;
     for (name, latencies) in [(system, beside), (alone, without)] {
         let measures = [(OBJECT_P50, OBJECT_P99), (KEY_P50, KEY_P99)];

@@ -22,6 +22,9 @@ pub(super) const RATE: (&str, &str) = ("rate", "MB/s");
 pub(super) const CPU: (&str, &str) = ("processor per GB", "s");
 /// The size of each file in a backup.
 pub(super) const SOURCE_FILE_MB: u64 = 10;
+/// The folder of restic's repository, and its password.
+pub(super) const REPOSITORY: &str = "restic";
+pub(super) const PASSWORD: &str = "bench";
 
 pub const LARGE: Row = Row {
     numbers: &[PUT, GET],
@@ -91,27 +94,30 @@ pub(super) fn write_source(directory: &Path, mb: u64) -> Result<(), Fault> {
 
 /// Returns the seconds that the first backup of a directory takes.
 pub(super) fn back_up(cluster: &Cluster, source: &Path) -> Result<f64, Fault> {
-    restic(cluster, source, &["init"])?;
+    let run = |args: &[&str]| -> Result<(), Fault> {
+        let output = restic(cluster)?.args(args).current_dir(source).output()?;
+        match output.status.success() {
+            true => Ok(()),
+            false => Err(Fault::new(format!("restic {args:?}: {}", text(&output)))),
+        }
+    };
+    run(&["init"])?;
     let start = Instant::now();
-    restic(cluster, source, &["backup", "."])?;
+    run(&["backup", "."])?;
     Ok(start.elapsed().as_secs_f64())
 }
 
-fn restic(cluster: &Cluster, directory: &Path, args: &[&str]) -> Result<(), Fault> {
-    let repository = format!("s3:http://{}/{BUCKET}/restic", cluster.addresses[0]);
-    let output = Command::new(find_program("restic", "restic")?)
+/// Returns restic, without its cache, for the repository on the first node.
+pub(super) fn restic(cluster: &Cluster) -> Result<Command, Fault> {
+    let repository = format!("s3:http://{}/{BUCKET}/{REPOSITORY}", cluster.addresses[0]);
+    let mut command = Command::new(find_program("restic", "restic")?);
+    command
         .args(["--no-cache", "--quiet", "--repo", &repository])
-        .args(args)
-        .current_dir(directory)
         // No proxy or credentials of the user apply.
         .env_clear()
-        .env("RESTIC_PASSWORD", "bench")
+        .env("RESTIC_PASSWORD", PASSWORD)
         .env("AWS_ACCESS_KEY_ID", &cluster.credentials.access_key)
         .env("AWS_SECRET_ACCESS_KEY", &cluster.credentials.secret_key)
-        .env("AWS_DEFAULT_REGION", REGION)
-        .output()?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(Fault::new(format!("restic {args:?}: {}", text(&output)))),
-    }
+        .env("AWS_DEFAULT_REGION", REGION);
+    Ok(command)
 }
