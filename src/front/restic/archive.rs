@@ -202,7 +202,8 @@ impl Archive<'_> {
         };
         let text = format!(
             "\u{feff}These files and folders ({count}) could not be read from the backup, and are \
-             NOT in this archive.\r\nEverything else is complete.\r\n\r\n{lines}{more}"
+             NOT in this archive.\r\nIf your program has unpacked one of them, that copy is damaged. \
+             Everything else is complete.\r\n\r\n{lines}{more}"
         );
         let mut member = Member {
             name: REPORT_NAME.to_owned(),

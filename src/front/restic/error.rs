@@ -60,7 +60,8 @@ pub(crate) enum Error {
 }
 
 const SHEET: &str = "use the commands on the recovery sheet";
-const REPAIR: &str = "try another day, and choose Repair under Backups";
+const REPAIR: &str = "try another day. Then choose Repair under Backups, or run restic check if \
+                      this page has not set the backup up";
 
 impl Error {
     pub(crate) fn status(&self) -> u16 {

@@ -111,10 +111,38 @@ impl Search<'_> {
 
 /// Returns a text without capitals and accents.
 pub(crate) fn folded(text: &str) -> String {
-    match text.is_ascii() {
-        true => text.to_ascii_lowercase(),
-        false => (text.nfd().filter(|it| !is_combining_mark(*it)))
-            .flat_map(char::to_lowercase)
-            .collect(),
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    let mut folded = String::with_capacity(text.len());
+    for letter in (text.nfkd().filter(|it| !is_combining_mark(*it))).flat_map(char::to_lowercase) {
+        // Unicode does not decompose these.
+        match letter {
+            'ß' => folded += "ss",
+            'æ' => folded += "ae",
+            'œ' => folded += "oe",
+            'ø' => folded.push('o'),
+            'ł' => folded.push('l'),
+            'đ' => folded.push('d'),
+            'ı' => folded.push('i'),
+            'ς' => folded.push('σ'),
+            other => folded.push(other),
+        }
+    }
+    folded
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn search_ignores_case_accents_and_kinds_of_spaces() {
+        for (name, typed) in [
+            ("ΟΔΟΣ", "οδος"),
+            ("Łódź", "lodz"),
+            ("Ørsted Straße", "orsted strasse"),
+            ("9.41\u{202f}AM", "9.41 am"),
+        ] {
+            assert_eq!(super::folded(name), super::folded(typed));
+        }
     }
 }

@@ -8,7 +8,7 @@ use crate::health::wording::{Wording, sentences, when};
 
 /// The key of the problems that stop all backups. At most one of them is present.
 const STOPPED_KEY: &str = "backups";
-const STOPPED: &str = "Backups have stopped, and so have restores and the drive";
+const STOPPED: &str = "Backups have stopped, and so has the drive";
 const CHECK_CABLE: &str = "Check its power and cable.";
 
 #[derive(Clone, Debug)]
@@ -218,7 +218,8 @@ impl Outage {
                     STOPPED,
                     "Switch the offline boards on, and remove one only if it does not start.",
                     "There are too few boards online to list files. To remove one, choose Remove \
-                     on the web page, or run `roundel nodes --forget NAME`. Keep its disk.",
+                     on the web page, or run `roundel nodes --forget NAME`. Keep its disk. To get \
+                     files back meanwhile, choose Open under Backups.",
                 );
                 Alert::new("no_quorum", K::Membership, STOPPED_KEY, wording)
                     .with(Action::ShowBoards)

@@ -11,6 +11,7 @@ import { view } from './viewer.js';
 import { BROWSER_ZONE } from './zone.js';
 import * as computers from './computers.js';
 import * as owner from './owner.js';
+import * as ring from './ring.js';
 import * as router from './router.js';
 import * as snapshot from './snapshot.js';
 import * as unlock from './unlock.js';
@@ -40,13 +41,15 @@ const isGrid = () => !isSearch() && (wantsGrid ?? 2 * rows.filter(isPicture).len
 const pageRows = () => (isGrid() ? PAGE_TILES : PAGE_ROWS);
 /** @param {string} id */
 const dayOf = (id) => days?.find((it) => it.day === id);
+/** @param {string} id A day, which may be of another folder than the one that is shown. */
+const isSameFolder = (id) => dayOf(id)?.folder === dayOf(day)?.folder;
 /** @type {(day: string, path: string) => string} */
 const zipUrlOf = (id, folder) => snapshot.urlOf('zip', backup, { day: id, path: folder, zone: BROWSER_ZONE });
 
 export function start() {
   byId('opened-unlock').onclick = () => unlock.open(backup, load);
   byId('opened-close').onclick = () => computers.attempt('Close', () => unlock.close(backup));
-  daySelect.onchange = () => router.go(snapshot.routeOf(backup, daySelect.value, path));
+  daySelect.onchange = () => router.go(snapshot.routeOf(backup, daySelect.value, isSameFolder(daySelect.value) ? path : undefined));
   let typing = 0;
   search.oninput = () => {
     clearTimeout(typing);
@@ -105,7 +108,8 @@ async function list() {
   report('opened-fault', '');
   showPage(0);
   try {
-    if (!days && await watch()) [days, summary] = await snapshot.list(snapshot.urlOf('days', backup), signal);
+    // A search also finds what days have that arrived since, or were on a board that was offline.
+    if ((!days || isSearch()) && await watch()) [days, summary] = await snapshot.list(snapshot.urlOf('days', backup), signal);
     if (signal.aborted) return;
     const wanted = snapshot.placeOf(router.subpath());
     [day, path] = [dayOf(wanted.day ?? '')?.day ?? summary.chosen, wanted.path ?? home];
@@ -127,6 +131,7 @@ async function list() {
  * @param {AbortSignal} signal
  */
 async function listFolder(wanted, signal) {
+  if (wanted && !home) home = (await snapshot.list(snapshot.urlOf('folder', backup, { day }), signal).catch(() => null))?.[1].path ?? '';
   const [entries, end] = await snapshot.list(snapshot.urlOf('folder', backup, { day, path: wanted }), signal);
   path = end.path;
   if (wanted === undefined) home = path;
@@ -173,7 +178,8 @@ function showControls() {
   byId('opened-close').hidden = days === null;
   byId('opened-content').hidden = all.length === 0;
   report('opened-note', days === null ? '' : [all.length === 0 && !summary.unreadable && 'Nothing has been backed up here yet.',
-    summary.unreadable && `${many(summary.unreadable, 'day')} cannot be read. Switch all boards on. If that does not help, choose Repair under Backups.`,
+    summary.unreadable && `${many(summary.unreadable, 'day')} cannot be read. Switch all boards on. If that does not help, the backup is damaged.`,
+    ring.hasOffline() && 'A board is offline, so the newest days may be missing.',
     dayOf(day)?.may_lack_files && `The backup of this day may lack files. The last good one is of ${dateOf(dayOf(summary.chosen))}.`].filter(Boolean).join(' '));
   render(daySelect, all, () => labelsOf(all).map((label, at) => make('option', { value: all[at].day }, label)));
   daySelect.value = day;
@@ -194,7 +200,7 @@ function showPage(index) {
   first = index;
   const [total, isTile] = [rows.length, isGrid()];
   const shown = /** @type {Row[]} */ (sort(rows, order.value)).slice(first, first + pageRows());
-  render(byId('opened-rows'), [shown, isTile, isSearch()], () => shown.map((row) => rowOf(row, isTile)));
+  render(byId('opened-rows'), [shown, isTile, isSearch(), isComplete], () => shown.map((row) => rowOf(row, isTile)));
   byId('opened-table').hidden = total === 0;
   byId('opened-table').className = `files ${isTile ? 'tiles' : 'lines'}`;
   byId('opened-layout').hidden = isSearch();
@@ -223,8 +229,9 @@ function rowOf(row, isTile) {
     isSearch() && button('Show its folder', () => router.go(snapshot.routeOf(backup, row.day, parent)), 'plain', `Show the folder of ${text}`),
   ];
   const isLater = (dayOf(row.day)?.time_ms ?? 0) > (dayOf(day)?.time_ms ?? 0);
+  const isCertain = isSameFolder(row.day) && isComplete && byId('opened-fault').hidden;
   const notes = [isSearch() && keyText(fromHome(parent).slice(0, -1), 80), target !== undefined && `Link to ${keyText(target, 80)}`,
-    row.day !== day && `${isLater ? 'Added later' : 'Deleted or moved'}. Last backed up on ${dateOf(dayOf(row.day))}`];
+    row.day !== day && `${isCertain ? isLater ? 'Added later. ' : 'Deleted or moved. ' : ''}Last backed up on ${dateOf(dayOf(row.day))}`];
   return tableRow(row, {
     isTile, actions, notes, route: snapshot.routeOf(backup, row.day, `${row.path}/`),
     onView: () => view(rows, row),

@@ -1,6 +1,7 @@
 // Shows photos, videos, sound and text. A file is only ever the source of a media element or the
 // text of a `pre`, so no stored HTML or SVG can run.
 
+import { failureOf } from './wire.js';
 import { bytes, count, keyText, make, minute, say } from './word.js';
 import { byId, report } from './dom.js';
 import { urlOf } from './object.js';
@@ -16,6 +17,7 @@ const TAGS = Object.entries({
 });
 const UNREADABLE = 'This browser cannot show this file. Download it instead.';
 const dialog = /** @type {HTMLDialogElement} */ (byId('viewer'));
+addEventListener('hashchange', () => dialog.close());
 
 /**
  * Returns the element that shows a row, if there is one.
@@ -60,13 +62,23 @@ function clear() {
 function show(row) {
   const [tag, src, title, size] = [tagOf(row), urlOf(row.place), keyText(row.name, 100), row.size ?? 0];
   const element = make(tag, tag === 'pre' ? { class: 'mono result' } : tag === 'img' ? { src, alt: title } : { src, controls: true });
-  element.onerror = () => element.isConnected && report('viewer-fault', UNREADABLE);
+  element.onerror = () => element.isConnected && explain(src).then((text) => element.isConnected && report('viewer-fault', text));
   clear();
   byId('viewer-content').append(element);
   say(byId('viewer-title'), title);
   byId('viewer-download').setAttribute('href', urlOf(row.place, true));
   report('viewer-fault', tag === 'pre' && size > TEXT_BYTES_MAX ? `Only the first ${bytes(TEXT_BYTES_MAX)} are shown.` : '');
   if (tag === 'pre' && size > 0) textOf(src).then((text) => say(element, text), element.onerror);
+}
+
+/**
+ * Returns why a file is not shown: the board's reason, if it cannot deliver it.
+ * @param {string} url
+ */
+async function explain(url) {
+  const response = await fetch(url, { headers: { Range: 'bytes=0-0' } }).catch(() => null);
+  const error = response?.ok ? null : (await response?.json().catch(() => null))?.error;
+  return error ? failureOf(error).message : UNREADABLE;
 }
 
 /** @param {string} url */

@@ -85,7 +85,8 @@ export function cut(text, most) {
 /** A key as it can be told from others: spaces at its ends or in a row are shown, as are signs that
  * have no shape or turn the line; of a long one its beginning and its end. */
 export function keyText(key, most) {
-  const plain = key.replace(/^ +| +$| {2,}/g, (run) => '␣'.repeat(run.length))
+  // macOS puts a narrow space into the name of every screenshot.
+  const plain = key.replace(/\u202f(?=[AP]M)/g, ' ').replace(/^ +| +$| {2,}/g, (run) => '␣'.repeat(run.length))
     .replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]|(?! )\p{Zs}/gu, (sign) => `\\u{${sign.codePointAt(0).toString(16)}}`);
   const all = [...plain];
   if (all.length <= most) return plain;
