@@ -35,7 +35,7 @@ fn inspect(browser: &Browser, name: &str) {
 }
 
 /// Waits until the browser has saved a download under this name, and takes it.
-fn take_download(root: &Path, name: &str) -> Vec<u8> {
+pub fn take_download(root: &Path, name: &str) -> Vec<u8> {
     let path = root.join("downloads").join(name);
     let bytes = until(name, DEADLINE, || {
         fs::read(&path).map_err(|it| it.to_string())
@@ -44,7 +44,7 @@ fn take_download(root: &Path, name: &str) -> Vec<u8> {
     bytes
 }
 
-fn back_up(browser: &Browser, root: &Path) -> String {
+pub fn back_up(browser: &Browser, root: &Path) -> String {
     write(root, &format!("home/own/{MARKUP}"), "markup");
     write(root, "home/own/Papers/tax.txt", "tax");
     fs::create_dir(root.join("home/own/Pictures")).unwrap();

@@ -5,7 +5,7 @@ import { make, say } from './word.js';
 import { button, copyable, quoted } from './dom.js';
 import { edit, reveal } from './dialog.js';
 import { listFirst } from './object.js';
-import { isRestic } from './repository.js';
+import { isRestic, wasRestic } from './repository.js';
 import { blockOf } from './restic.js';
 import { openSheet } from './sheet.js';
 import * as access from './access.js';
@@ -76,6 +76,8 @@ export async function backUp(proposed) {
       if (/\p{Cc}/u.test(folder)) throw new Failure('A tab or another control character cannot be pasted into a terminal. Choose the folder above this one.');
       await call('_set_bucket', { bucket });
       const exists = await isRestic(bucket);
+      // A new repository in this bucket would hide the old one, and an undo would then mix the two.
+      if (!exists && retention.of(bucket) && await wasRestic(bucket)) throw new Failure(`The files of ${bucket} were removed, but its history has them. Under Files, open it and choose Undo damage. To start anew instead, choose Another one.`);
       if (!exists && await hasFiles(bucket)) throw new Failure(`${bucket} holds other files. Choose another name.`);
       if (isNew(values)) await retention.apply(values);
       // A backup that was retired, or has come from another ring, is no longer watched.

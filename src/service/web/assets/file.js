@@ -177,7 +177,12 @@ async function list() {
     const [above, own] = currentBucket() ? await Promise.all([folder.key, `${folder.key}config`].map(repositoryOf)) : [];
     if (mine !== loads) return;
     if (above !== undefined) return location.replace(`#/${routeOf({ ...folder, key: above })}`);
-    isBackup = own !== undefined;
+    // An emptied backup keeps its way back.
+    const isEmptied = own === undefined && folder.key === '' && Boolean(retention.of(folder.bucket)) && await repository.wasRestic(folder.bucket);
+    if (mine !== loads) return;
+    isBackup = own !== undefined || isEmptied;
+    say(byId('file-backup-text'), isEmptied ? 'The files of this backup were removed. Undo damage brings them back.' : 'This is a backup. Open it with its password to see its days and files.');
+    byId('file-open').hidden = isEmptied;
     if (isBackup) earlier.leave();
     for await (const page of currentBucket() ? rowsOf(folder, text, earlier.current()) : []) {
       const owners = await Promise.all(page.map((it) => repositoryOf(it.place.key)));

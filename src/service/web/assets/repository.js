@@ -21,6 +21,16 @@ export async function isRestic(bucket, folder = '', past = {}) {
 }
 
 /**
+ * Returns whether the history has the key files of a repository that was removed from a folder.
+ * @param {string} bucket
+ * @param {string} [folder]
+ */
+export async function wasRestic(bucket, folder = '') {
+  const page = await call('_list_versions', { bucket, prefix: `${folder}keys/`, removed: true, limit: 20 }).catch(() => null);
+  return page?.versions.some((/** @type {{key: string}} */ it) => /keys\/[\da-f]{64}$/.test(it.key)) ?? false;
+}
+
+/**
  * Returns the folders of which a key would be a part, if they were repositories.
  * @param {string} key
  */

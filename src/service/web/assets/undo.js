@@ -5,7 +5,7 @@ import { bytes, keyText, many, moment } from './word.js';
 import { choose } from './dialog.js';
 import { each, run } from './job.js';
 import { pagesOf, titleOf } from './object.js';
-import { OWN_FILE, isRestic } from './repository.js';
+import { OWN_FILE, isRestic, wasRestic } from './repository.js';
 import * as retention from './retention.js';
 
 /** @typedef {Record<string, number>} Sums */
@@ -83,7 +83,8 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
  * @param {number} [timeMs]
  * @param {boolean} [isPartial]
  */
-const wasBackup = async ({ bucket, key }, timeMs, isPartial) => await isRestic(bucket, key) || (timeMs && isRestic(bucket, key, { as_of: timeMs, partial: isPartial }));
+const wasBackup = async ({ bucket, key }, timeMs, isPartial) => await isRestic(bucket, key)
+  || (timeMs && (await isRestic(bucket, key, { as_of: timeMs, partial: isPartial }) || wasRestic(bucket, key)));
 
 /**
  * Brings the parts of a repository back. A newer part may be all that a later day has, so none is removed.
@@ -96,13 +97,39 @@ async function restoreBackup(place, params, signal, report) {
   const since = params.as_of ? ` since ${moment(params.as_of)}` : '';
   const texts = [`This brings back the parts of the backup that were removed or overwritten${since}. Nothing is removed, so newer days stay.`];
   if (!await choose(`Undo the damage to ${titleOf(place)}?`, texts, 'Undo')) return '';
-  const done = await repeat('_undo_objects', { ...params, all: true }, signal, (it) => report(`${many(it.restored + it.reverted, 'part')} …`));
-  // An undo to a time leaves out what was written after it, and then removed.
-  const later = done.later && !signal.aborted ? (await repeat('_undo_objects', { bucket: place.bucket, path: place.key }, signal)).restored : 0;
+  const done = await repeat('_undo_objects', params, signal, (it) => report(`${many(it.restored + it.reverted, 'part')} …`));
+  const later = params.as_of && done.later ? await restoreLaterParts(place, params.as_of, signal) : 0;
   const parts = done.restored + done.reverted + later;
   // The history offers to drop an attacker's files only if the undo is the last change.
-  if (await removeForeign(place, params.as_of ?? Infinity, signal)) await repeat('_undo_objects', params, signal);
+  if (await removeForeign(place, params.as_of ?? Infinity, signal) || later) await repeat('_undo_objects', params, signal);
   return parts ? `${signal.aborted ? 'Cancelled: ' : ''}${many(parts, 'part')} came back. Open the backup, and check your files.` : `No part was removed or overwritten${since}.`;
+}
+
+/**
+ * An undo to a time leaves out the parts that were written after it. restic writes each part once, so its first version is the
+ * right one. Returns the number of parts that get it back.
+ * @param {import('./object.js').Place} place
+ * @param {number} sinceMs
+ * @param {AbortSignal} signal
+ */
+async function restoreLaterParts({ bucket, key: prefix }, sinceMs, signal) {
+  /** @typedef {{key: string, version: string, written_ms: number, current: boolean, etag: ?string}} Version */
+  /** @type {Map<string, {etag: ?string, first?: Version}>} */
+  const parts = new Map();
+  /** @type {string | undefined} */
+  let after;
+  do {
+    /** @type {{versions: Version[], next: ?string}} */
+    const page = await call('_list_versions', { bucket, prefix, after });
+    for (const it of page.versions.filter(({ key }) => OWN_FILE.test(key.slice(prefix.length)) && !/(^|\/)locks\/|report\.txt$/.test(key))) {
+      const known = parts.get(it.key) ?? { etag: null };
+      parts.set(it.key, { etag: it.current ? it.etag : known.etag, first: it.etag ? it : known.first });
+    }
+    after = page.next ?? undefined;
+  } while (after !== undefined && !signal.aborted);
+  const lost = signal.aborted ? [] : [...parts.values()].flatMap(({ etag, first }) => (first && first.written_ms > sinceMs && first.etag !== etag ? [first] : []));
+  await each(lost, 4, signal, ({ key, version }) => call('_copy_object', { bucket, key, version, to: `${bucket}/${key}` }));
+  return lost.length;
 }
 
 /**

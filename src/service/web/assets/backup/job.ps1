@@ -88,9 +88,10 @@ function Probe([string]$at) {
     $reason = switch -Regex ("$(Load answer)") {
         '<Code>InvalidAccessKeyId<' { "The ring at $at does not know this computer's key. Away from home, that may be somebody else's ring. At home, the backup was retired or taken over, or its key was revoked: set it up again or restore it on the web page, or end it with: $run remove" }
         '<Code>RequestTimeTooSkewed<' { "A clock is wrong. This computer has $([DateTime]::UtcNow.ToString('u').Substring(0, 16)) UTC, and the ring $($_ -replace '.*<ServerTime>(.{10})T(.{5}).*', '$1 $2'). Correct the wrong one." }
-        '<Code>NoSuch(Bucket|Key)<' { "The ring at $at no longer has this backup. Choose Back up this computer on its web page. Only if the backup gets a new name, retire the old one there, and end this job with: $run remove" }
+        '<Code>NoSuch(Bucket|Key)<' { "The ring at $at no longer has this backup. If nobody meant that, open it under Files on the web page, and choose Undo damage. Otherwise choose Back up this computer there. Only if the backup gets a new name, retire the old one there, and end this job with: $run remove" }
         default { if (Opens $address) { return $address }; "restic cannot open the backup at ${at}: $(($script:opened + 'no answer')[0])." }
     }
+    if ($reason -match 'invalid data|ciphertext|no key found|Unmarshal') { $reason += ' If it was overwritten, open it under Files on the web page, and choose Undo damage.' }
     if (-not $script:cause) { $script:cause = $reason }
 }
 

@@ -87,10 +87,11 @@ probe() {
     case $(LC_ALL=C sed -n 's/.*<Code>\([A-Za-z]*\)<.*/\1/p' answer) in
     InvalidAccessKeyId) reason="The ring at $1 does not know this computer's key. Away from home, that may be somebody else's ring. At home, the backup was retired or taken over, or its key was revoked: set it up again or restore it on the web page, or end it with: ~/$run remove" ;;
     RequestTimeTooSkewed) reason="A clock is wrong. This computer has $(date -u '+%F %H:%M') UTC, and the ring $(sed -n 's/.*<ServerTime>\(.\{10\}\)T\(.....\).*/\1 \2/p' answer). Correct the wrong one." ;;
-    NoSuchBucket | NoSuchKey) reason="The ring at $1 no longer has this backup. Choose Back up this computer on its web page. Only if the backup gets a new name, retire the old one there, and end this job with: ~/$run remove" ;;
+    NoSuchBucket | NoSuchKey) reason="The ring at $1 no longer has this backup. If nobody meant that, open it under Files on the web page, and choose Undo damage. Otherwise choose Back up this computer there. Only if the backup gets a new name, retire the old one there, and end this job with: ~/$run remove" ;;
     *)
         opens "$host" 2>opened && return
         reason="restic cannot open the backup at $1: $(grep -m 1 . opened || echo 'no answer')."
+        ! grep -qE 'invalid data|ciphertext|no key found|Unmarshal' opened || reason="$reason If it was overwritten, open it under Files on the web page, and choose Undo damage."
         [ "$system" != mac ] || reason="$reason In System Settings, Privacy & Security, Local Network may have to allow it."
         ;;
     esac
@@ -452,6 +453,7 @@ restore() {
         shift
     done
     [ -d "$place/" ] || { printf 'There is no folder %s to restore into.\n' "$place" && exit 1; }
+    [ -w "$place/" ] || { printf 'You may not write to %s. Give another folder.\n' "$place" && exit 1; }
     find_ring
     choose_snapshot
     check_room
