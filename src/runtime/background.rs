@@ -55,3 +55,8 @@ pub fn available_memory_bytes() -> Option<u64> {
     let kib: u64 = rest.split_whitespace().next()?.parse().ok()?;
     Some(kib.saturating_mul(1_024))
 }
+
+/// Returns the number of cores that this process may use.
+pub fn core_count() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
+}

@@ -4,8 +4,8 @@
 //! So the folder is walked twice: for the content, and for the directory. In between, 16 bytes are
 //! kept of each entry.
 //!
-//! A file that cannot be read is left out of the directory, and a last file names it. If its content
-//! has begun, that is padded to its length, so that the files after it stay in place.
+//! A file that cannot be read is left out of the directory, and a last file names it. If its
+//! content has begun, that is padded to its length, so that the files after it stay in place.
 
 use std::collections::HashSet;
 use std::fmt::Write;
@@ -202,8 +202,8 @@ impl Archive<'_> {
         };
         let text = format!(
             "\u{feff}These files and folders ({count}) could not be read from the backup, and are \
-             NOT in this archive.\r\nIf your program has unpacked one of them, that copy is damaged. \
-             Everything else is complete.\r\n\r\n{lines}{more}"
+             NOT in this archive.\r\nIf your program has unpacked one of them, that copy is \
+             damaged. Everything else is complete.\r\n\r\n{lines}{more}"
         );
         let mut member = Member {
             name: REPORT_NAME.to_owned(),

@@ -76,7 +76,8 @@ pub(crate) async fn unlock(store: &Store, typed: &str) -> Result<Key, Error> {
     for password in &spellings[..1 + usize::from(*tidied != typed)] {
         for file in &files {
             let fits = |threads: &usize| check_memory(*threads as u64 * file.memory_bytes).is_ok();
-            let threads = (1..=file.threads_max()).rfind(fits);
+            let threads =
+                (1..=file.threads_max(roundel_runtime::background::core_count())).rfind(fits);
             match file.unlock(password.as_bytes(), threads.ok_or(Error::NoMemory)?) {
                 Ok(key) => return Ok(key),
                 Err(FormatError::TooLarge) => return Err(Error::NoMemory),

@@ -174,7 +174,8 @@ print([it for it in zipfile.ZipFile("all.zip").namelist() if not it.startswith("
             false
         );
         home.sh("! get zip $(day) -m2 -o/dev/null
-            for _ in $(seq 50); do get state | grep '\"downloads\":0' && exit; sleep 0.2; done; false");
+            for _ in $(seq 50); do get state | grep '\"downloads\":0' && exit; sleep 0.2; done
+            false");
         assert!(home.boards[0].anonymous_bytes() < before + 64 * MIB as u64);
         assert_healthy(&mut home.boards[0]);
     });

@@ -124,7 +124,9 @@ fn damage_names_the_files_that_it_spoils_and_the_rest_is_delivered() {
             $R cp ring:laptop/$changed pack
             echo junk | dd of=pack bs=1 seek=$(($(stat -c %s pack) - 20000)) conv=notrunc
             $R cp pack ring:laptop/$changed
-            for it in index snapshots keys; do echo junk | $R cp - ring:laptop/$it/${{lost##*/}}; done
+            for it in index snapshots keys; do
+                echo junk | $R cp - ring:laptop/$it/${{lost##*/}}
+            done
             open; get days | grep '"unreadable":1'
             get zip $(day) -oall.zip; python3 -m zipfile -e all.zip got
             report='got/!FILES THAT ARE MISSING.txt'

@@ -332,8 +332,8 @@ fn amz_date() -> String {
 /// No key, token or address stands in for the owner's login, and that counts only where nobody can
 /// read it.
 fn compare_backups(caller: &mut Caller<'_>) -> Vec<String> {
-    let is_confidential =
-        caller.route.transport == Transport::Tls || caller.route.column == "board";
+    let is_on_board = ["board", "strict"].contains(&caller.route.column);
+    let is_confidential = caller.route.transport == Transport::Tls || is_on_board;
     let is_allowed = caller.name == "owner" && is_confidential;
     let differences = BACKUP_ROUTES
         .into_iter()

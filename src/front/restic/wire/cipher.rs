@@ -80,7 +80,10 @@ mod tests {
         fn text_returns_and_no_changed_bit_passes(
             nonce: [u8; 16], plain: Vec<u8>, bit: prop::sample::Index,
         ) {
-            let fill = |key: &mut [u8; 64]| Ok::<_, ()>(key.fill(7));
+            let fill = |key: &mut [u8; 64]| {
+                key.fill(7);
+                Ok::<_, ()>(())
+            };
             let key = Key::filled(fill).unwrap();
             let mut sealed = key.seal(&nonce, &plain);
             let (mut changed, bit) = (sealed.clone(), bit.index(8 * sealed.len()));

@@ -80,9 +80,8 @@ impl KeyFile {
         })
     }
 
-    /// Returns the number of threads that an attempt may use.
-    pub fn threads_max(&self) -> usize {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    /// Returns the number of threads that an attempt may use on so many cores.
+    pub fn threads_max(&self, cores: usize) -> usize {
         let fitting = MEMORY_BYTES_MAX / self.memory_bytes.max(1);
         cores.min(fitting.min(self.params.p().into()) as usize)
     }
