@@ -1,5 +1,6 @@
 //! Writes the files of an extraction, and the content that no record names.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
@@ -11,7 +12,7 @@ use serde_json::json;
 
 use super::Report;
 use super::version::{Found, Selection, own_prefix, select};
-use crate::failure::Failure;
+use crate::failure::{Failure, Kind};
 use crate::file::destination::set_date;
 use crate::file::spelling::{PART, path_of};
 use crate::output::out::{Out, escaped};
@@ -32,6 +33,42 @@ fn shown_name((name, id, _): &Found, selection: Selection) -> String {
         ),
         _ => name.clone(),
     }
+}
+
+/// Fails if no file has the prefix, and names the buckets that there are. `has_other` says that the
+/// disk has further finds, which may have it.
+pub(super) fn check_prefix(
+    data: &Extraction,
+    (prefix, selection): (&str, Selection),
+    has_other: bool,
+) -> Result<(), Failure> {
+    let is_found = || select(data, prefix, selection).next().is_some();
+    if prefix.is_empty()
+        || is_found()
+        || (has_other && data.has_other_with(&own_prefix(key::OBJECTS, prefix)))
+    {
+        return Ok(());
+    }
+    let names = select(data, "", selection).flatten();
+    let buckets =
+        BTreeSet::from_iter(names.filter_map(|it| Some(it.0.split_once('/')?.0.to_owned())));
+    // A copy for another ring has that ring's name before the bucket's.
+    let (wanted, rest) = prefix.split_at(prefix.find('/').unwrap_or(prefix.len()));
+    let copy = buckets
+        .iter()
+        .find(|it| it.split_once('.').is_some_and(|it| it.1 == wanted));
+    let next = match (
+        copy,
+        Vec::from_iter(buckets.iter().map(String::as_str)).join(", "),
+    ) {
+        (Some(copy), all) => format!(
+            "use --prefix {copy}{rest}, and that name in the further steps. The buckets are {all}"
+        ),
+        (None, all) if all.is_empty() => "no files are here; try the disk of another board".into(),
+        (None, all) => format!("the buckets are {all}; --list without --prefix shows their files"),
+    };
+    let what = format!("no file here begins with {prefix}");
+    Err(Failure::new(Kind::NotFound, escaped(&what), escaped(&next)))
 }
 
 /// Prints the time, size and name of each file.

@@ -167,6 +167,8 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         (None, true) => Selection::Old,
         (None, false) => Selection::Current,
     };
+    files::check_prefix(&data, (prefix, selection), has_other)
+        .inspect_err(|_| damaged.iter().for_each(|text| note(text)))?;
     if args.list {
         damaged.iter().for_each(|text| note(text));
         return files::list(&data, (prefix, selection), args.json, out);

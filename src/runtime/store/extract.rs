@@ -170,6 +170,11 @@ impl Extraction {
         self.other.items.remove(name).map(|()| false)
     }
 
+    /// Returns whether the stored key of any other find starts with `prefix`.
+    pub fn has_other_with(&self, prefix: &[u8]) -> bool {
+        self.other.items.prefix(prefix).next().is_some()
+    }
+
     /// Makes [`Extraction::items`] return the other finds from now on.
     pub fn show_other(&mut self) {
         self.shows_other = true;
