@@ -198,6 +198,9 @@ const NO_ROOM: &str = "there is no room for ";
 /// The reason why a router forwards no port, although it would accept the request.
 #[doc(hidden)]
 pub const CARRIER_NAT: &str = "your provider shares one IPv4 address among its customers";
+/// The same for a router whose outside address is private. Some report none instead.
+#[doc(hidden)]
+pub const NO_PUBLIC_ADDRESS: &str = "it has no address on the internet";
 /// Begins the reason that passes the warning of a copy's history to its source.
 const CHANGED: &str = "much has changed since ";
 /// The reason of a copy that does not follow a source which may be out of date.

@@ -10,6 +10,7 @@ use roundel_base::member::ClusterId;
 use roundel_base::object::BLOCK_BYTES;
 use roundel_base::site::Share;
 use roundel_base::time::Time;
+use roundel_service::front::portable::PortableSettings;
 use roundel_site::machine::link::{Event, Link, LinkError};
 use roundel_site::wire::{
     Address, Chunk, Comparison, Hello, Invitation, Message, Origin, PIECE_BYTES_MAX, Refusal,
@@ -78,6 +79,9 @@ pub fn message(bytes: &[u8]) {
     }
     if let Some(chunk) = Chunk::decode(Bytes::copy_from_slice(bytes)) {
         assert_eq!(Chunk::decode(chunk.encode()), Some(chunk));
+    }
+    if let Ok(settings) = serde_json::from_slice::<PortableSettings>(bytes) {
+        serde_json::to_vec(&settings).unwrap();
     }
     let text = String::from_utf8_lossy(bytes);
     let unchecked = postcard::from_bytes::<Invitation>(bytes).map(|it| it.to_text());

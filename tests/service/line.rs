@@ -15,7 +15,7 @@ use roundel_site::Sites;
 use roundel_site::machine::link::Event;
 use roundel_site::wire::{Greeting, Verdict};
 use roundel_site::{Destination, Dialer, SiteLink};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::client::insist;
@@ -32,15 +32,14 @@ type Connection = (UnboundedSender<Segment>, UnboundedReceiver<Segment>);
 
 /// Pairs two rings, which then know each other as `site0`, `site1` and so on.
 pub async fn pair(inviting: usize, invited: usize) {
+    let invitation = invite(inviting, invited).await;
+    insist(invited, "add_site", json!({"invitation": invitation})).await;
+}
+
+pub async fn invite(inviting: usize, invited: usize) -> Value {
     let params = json!({"name": format!("site{invited}"), "as": format!("site{inviting}"),
         "reach": format!("router.test:{}", FIRST_PORT + inviting as u16)});
-    let result = insist(inviting, "invite_site", params).await;
-    insist(
-        invited,
-        "add_site",
-        json!({"invitation": result["invitation"]}),
-    )
-    .await;
+    insist(inviting, "invite_site", params).await["invitation"].take()
 }
 
 impl Dialer for Board {

@@ -7,7 +7,7 @@
 //! | `line` | the connections between sites, in place of `front/site/net` |
 //! | `client` | HTTP and JSON-RPC requests |
 //! | `health` | the catalogue of problems, and the readers that must agree on them |
-//! | `council`, `watch`, `copy`, `restore`, `notify` | the workloads, their faults and checks |
+//! | `council`, `watch`, `copy`, `restore`, `whole`, `notify` | workloads and their checks |
 
 #[path = "../driver/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "the scenarios use the rest")]
@@ -26,6 +26,7 @@ mod notify;
 mod old_version;
 mod restore;
 mod watch;
+mod whole;
 mod world;
 
 /// Seeds of each kind of world, and their number with `--long`.
@@ -77,6 +78,16 @@ fn copy_keeps_every_version_when_boards_restart() {
 #[test]
 fn restore_is_not_copied_back_and_reports_missing_files() {
     run_seeds("restore", restore::run);
+}
+
+#[test]
+fn whole_ring_is_kept_while_buckets_change_and_comes_back_after_a_fire() {
+    run_seeds("whole_ring", whole::run);
+}
+
+#[test]
+fn left_out_bucket_is_never_read_and_a_slow_copy_says_why() {
+    run_seeds("left_out", whole::run_left_out);
 }
 
 #[test]

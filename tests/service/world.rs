@@ -167,6 +167,8 @@ pub async fn add_ring(size: usize) -> usize {
         let mut ring = driver::World::with_keys(&Vec::from_iter((0..size).map(draw)));
         ring.now = now();
         for node in &mut ring.nodes {
+            // It seeds the board, and so the id of the ring that it founds.
+            node.incarnation = 1_000 * it.rings.len() as u64;
             node.store_delay = Duration::from_millis(it.rng.random_range(1..20));
         }
         it.rings.push(ring);

@@ -15,7 +15,7 @@ use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
 use roundel_base::object::history::Warning;
 use roundel_base::rate::Backoff;
-use roundel_base::site::CopyStatus;
+use roundel_base::site::{CopyProblem, CopyStatus};
 use roundel_base::time::{Now, Time};
 use roundel_service::wait;
 use roundel_service::{Failure, race};
@@ -24,7 +24,7 @@ use super::Sites;
 use super::definition::SiteCopy;
 use super::link::SiteLink;
 use crate::machine::copy::{self, Host, Outcome, Plan, Response, Rules};
-use crate::wire::{Comparison, Hello, Refusal, Request, VERSION_HISTORY};
+use crate::wire::{Comparison, Hello, Refusal, Request, VERSION_HISTORY, reason, settings_share};
 
 /// The interval between the passes of a copy.
 const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -32,6 +32,9 @@ const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// The pauses after passes that failed.
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(5), PASS_INTERVAL);
+
+/// The pause after the parts of a whole ring could not be updated.
+const PARTS_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Everything that makes a pass due at once when it changes.
 #[derive(Clone, PartialEq, Eq)]
@@ -83,6 +86,8 @@ struct PassHost<'a> {
     sites: &'a Sites<'a>,
     link: &'a SiteLink,
     copy: u64,
+    buckets: Vec<BucketName>,
+    has_unmeasured_copies: bool,
     /// The last list was that of a public bucket.
     is_public: Arc<AtomicBool>,
 }
@@ -109,13 +114,19 @@ impl Host for PassHost<'_> {
     }
 
     fn has_history(&self) -> bool {
-        self.link
-            .peer()
-            .is_some_and(|hello| hello.versions.contains(&VERSION_HISTORY))
+        self.link.supports(VERSION_HISTORY)
     }
 
     fn warn(&self, bucket: &BucketName, warning: &Warning) {
         self.sites.service.histories().note_warning(bucket, warning);
+    }
+
+    fn buckets(&self) -> Vec<BucketName> {
+        self.buckets.clone()
+    }
+
+    fn has_unmeasured_copies(&self) -> bool {
+        self.has_unmeasured_copies
     }
 
     fn report(&self, status: &CopyStatus) {
@@ -138,6 +149,7 @@ impl Sites<'_> {
         let (mut program, mut news) = (self.service.env().program.clone(), link.news.subscribe());
         let mut passes: BTreeMap<u64, LastPass> = BTreeMap::new();
         loop {
+            let pause_max = Box::pin(self.follow_source(link)).await;
             let (all, now) = (self.pass_inputs(link), self.service.now().time);
             passes.retain(|_, last| all.contains(&last.inputs));
             let due = |inputs: &Inputs| {
@@ -145,6 +157,10 @@ impl Sites<'_> {
                     .get(&inputs.copy.id)
                     .map_or(Time::ZERO, |last| last.next)
             };
+            let unmeasured = all
+                .iter()
+                .filter(|it| it.copy.is_part && !passes.contains_key(&it.copy.id));
+            let has_unmeasured = unmeasured.count() > 1;
             let next = all
                 .into_iter()
                 .map(|inputs| (due(&inputs), inputs))
@@ -152,7 +168,7 @@ impl Sites<'_> {
             let inputs = match next {
                 Some((at, inputs)) if at <= now => inputs,
                 next => {
-                    let pause = next.map_or(PASS_INTERVAL, |(at, _)| at.since(now));
+                    let pause = next.map_or(pause_max, |(at, _)| at.since(now).min(pause_max));
                     race(
                         race(program.changed(), wait(&mut news)),
                         self.service.sleep(pause),
@@ -166,7 +182,11 @@ impl Sites<'_> {
                     race(program.changed(), wait(&mut news)).await;
                 }
             };
-            let outcome = race(Box::pin(self.run_pass(link, &inputs)), is_outdated).await;
+            let outcome = race(
+                Box::pin(self.run_pass(link, &inputs, has_unmeasured)),
+                is_outdated,
+            )
+            .await;
             let failures = passes.get(&inputs.copy.id).map_or(0, |last| last.failures);
             let (pause, failures) = match outcome {
                 Some(Outcome::Whole | Outcome::Blocked) => (PASS_INTERVAL, 0),
@@ -191,11 +211,87 @@ impl Sites<'_> {
         let (Some(site), Some(peer)) = (sites.by_pairing(link.pairing), link.peer()) else {
             return Vec::new();
         };
-        let copies = sites.copies_of(&site.name).filter(|copy| !copy.done);
+        let is_last = |copy: &SiteCopy| *copy.origin.share() == settings_share();
+        let has_work = sites
+            .parts(&site.name, true)
+            .any(|it| !it.done && !is_last(it));
+        let (list, offers_ring) = (
+            sites.kept_rings.get(&site.name).map(|it| &it.list),
+            peer.offers_ring(),
+        );
+        let may_run = |copy: &&SiteCopy| match (copy.is_part, copy.is_restore()) {
+            (false, _) => true,
+            (true, true) => !(is_last(copy) && has_work),
+            (true, false) => offers_ring && list.is_some_and(|it| it.ring == Some(peer.ring)),
+        };
+        let copies = sites
+            .copies_of(&site.name)
+            .filter(|copy| !copy.done)
+            .filter(may_run);
         copies.map(|copy| Inputs::new(copy, &peer)).collect()
     }
 
-    async fn run_pass(&self, link: &SiteLink, inputs: &Inputs) -> Outcome {
+    /// Updates the parts of the site's ring, if this one keeps it. Returns the longest pause until
+    /// that is due again.
+    async fn follow_source(&self, link: &SiteLink) -> Duration {
+        let (Some(site), Some(peer)) = (self.site(link.pairing), link.peer()) else {
+            return PASS_INTERVAL;
+        };
+        let Err(failure) = self.update_parts(&site, &peer).await else {
+            return PASS_INTERVAL;
+        };
+        if let Some(first) = self
+            .definitions()
+            .copy(&site.name, &settings_share(), false)
+        {
+            self.report_failure(first, &failure);
+        }
+        PARTS_RETRY_PAUSE
+    }
+
+    fn report_failure(&self, copy: &SiteCopy, failure: &Failure) {
+        let problem = CopyProblem::Local(reason(&failure.reason()));
+        self.tables().statuses.entry(copy.id).or_default().problem = Some(problem);
+    }
+
+    async fn run_pass(&self, link: &SiteLink, inputs: &Inputs, has_unmeasured: bool) -> Outcome {
+        let copy = &inputs.copy;
+        let prepared = match (copy.is_part && copy.is_restore(), copy.bucket()) {
+            (true, Some(bucket)) => {
+                let created = self
+                    .service
+                    .objects()
+                    .create_bucket(bucket, copy.time_ms)
+                    .await;
+                created.map(|_| None).map_err(Failure::from)
+            }
+            (true, None) if *copy.origin.share() == settings_share() => {
+                self.tables().statuses.remove(&copy.id);
+                self.finish_restore(link, copy)
+                    .await
+                    .map(|()| Some(Outcome::Whole))
+            }
+            _ => Ok(None),
+        };
+        match prepared {
+            Ok(Some(outcome)) => outcome,
+            Ok(None) => {
+                self.copy_objects(link, inputs, has_unmeasured && copy.is_part)
+                    .await
+            }
+            Err(failure) => {
+                self.report_failure(copy, &failure);
+                Outcome::Failed
+            }
+        }
+    }
+
+    async fn copy_objects(
+        &self,
+        link: &SiteLink,
+        inputs: &Inputs,
+        has_unmeasured_copies: bool,
+    ) -> Outcome {
         let (copy, id) = (&inputs.copy, inputs.copy.id);
         let (status, mut memory) = {
             let tables = self.tables();
@@ -209,6 +305,8 @@ impl Sites<'_> {
             sites: self,
             link,
             copy: id,
+            buckets: self.definitions().buckets_with(copy),
+            has_unmeasured_copies,
             is_public: Arc::default(),
         };
         let outcome = copy::run(
@@ -254,6 +352,7 @@ impl Sites<'_> {
         }
         match new == *copy {
             true => Ok(()),
+            false if copy.is_part => self.store_part(&new, context).await,
             false => self.store_copy(&new, context).await,
         }
     }

@@ -6,7 +6,7 @@ use roundel_base::object::BucketName;
 use roundel_base::object::history::Settings;
 use roundel_base::program::Kind;
 use roundel_base::rng::RngExt;
-use roundel_base::site::{COPIES_MAX, CopyProblem, Share};
+use roundel_base::site::{COPIES_MAX, CopyProblem, CopyStatus, Share, SiteName};
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
 use roundel_service::method::Args;
@@ -15,16 +15,16 @@ use roundel_wire::jsonrpc::Code;
 
 use super::Sites;
 use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
-use super::method::share;
+use super::method::{is_everything, share};
 use crate::machine::collection::{Collection, bounds};
 use crate::machine::copy::{CopyState, set_normal};
-use crate::wire::{Hello, Origin, VERSION_HISTORY};
+use crate::wire::{Hello, Origin, SETTINGS, STRONG_KEYS, VERSION_HISTORY, is_reserved};
 
 /// The days for which old objects stay, unless the owner sets them.
-const KEEP_DAYS_DEFAULT: u32 = 30;
-const KEEP_DAYS_MAX: u32 = 3_650;
+pub(super) const KEEP_DAYS_DEFAULT: u32 = 30;
+pub(super) const KEEP_DAYS_MAX: u32 = 3_650;
 /// The largest size limit: the largest integer that every JSON parser represents exactly.
-const BYTES_MAX: u64 = (1 << 53) - 1;
+pub(super) const BYTES_MAX: u64 = (1 << 53) - 1;
 
 impl Sites<'_> {
     /// Implements `set_copy`.
@@ -33,18 +33,34 @@ impl Sites<'_> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let (site, share) = self.site_and_share(args)?;
-        if flag(args, "stop")? {
-            return self.stop_copy(&site, &share, false, context).await;
+        if is_everything(args, "share") {
+            let site = self.site_named(args, "site")?;
+            return self.set_ring_copy(&site, None, args, context).await;
         }
+        let (site, share) = self.site_and_share(args)?;
+        let known = self.definitions().copy(&site.name, &share, false).cloned();
+        match known.as_ref().is_some_and(|copy| copy.is_part) {
+            true => self.set_ring_copy(&site, Some(&share), args, context).await,
+            false if flag(args, "stop")? => self.stop_copy(&site, &share, false, context).await,
+            false => {
+                self.set_single_copy((site, share), known, args, context)
+                    .await
+            }
+        }
+    }
+
+    async fn set_single_copy(
+        &self,
+        (site, share): (Site, Share),
+        known: Option<SiteCopy>,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
         let max_bytes = args.number("max_bytes", 1, BYTES_MAX)?;
         let keep_days = args.number("keep_days", 1, KEEP_DAYS_MAX)?;
         let (is_now, normal) = (flag(args, "now")?, args.switch("normal")?);
         let accepts = flag(args, "accept_removals")? || normal == Some(true);
-        let (bucket, known) = (
-            args.bucket("bucket")?,
-            self.definitions().copy(&site.name, &share, false).cloned(),
-        );
+        let bucket = args.bucket("bucket")?;
         self.refresh().await;
         let is_new = known.is_none();
         let mut copy = match known {
@@ -77,8 +93,14 @@ impl Sites<'_> {
             acceptance: renewed(accepts, Some(old.map_or(0, |it| it.acceptance))),
             requested: self.service.rng().random(),
         });
-        if is_new {
-            self.claim_buckets(&copy, context).await?;
+        if let Some(buckets) = copy.buckets().filter(|_| is_new) {
+            let source = (&copy.site, copy.origin.share());
+            let claimed = self
+                .claim_buckets(source, &buckets, copy.time_ms, context)
+                .await?;
+            let in_use =
+                |name| format!("the bucket {name} is in use; choose another one with --bucket");
+            claimed.map_err(|name| Failure::params(in_use(name)))?;
         }
         if context.dry.is_none() {
             self.set_copy_history(&copy, flag(args, "history")?, keep_days.is_some())
@@ -122,7 +144,7 @@ impl Sites<'_> {
         Ok((self.site_named(args, "site")?, share))
     }
 
-    fn is_held(&self, copy: &SiteCopy) -> bool {
+    pub(super) fn is_held(&self, copy: &SiteCopy) -> bool {
         let status = self.tables().statuses.get(&copy.id).cloned();
         status.is_some_and(|it| matches!(it.problem, Some(CopyProblem::Held(_))))
     }
@@ -151,7 +173,7 @@ impl Sites<'_> {
                 &hello.shares,
             ));
         }
-        let bucket = bucket.or_else(|| default_bucket(site, &share));
+        let bucket = bucket.or_else(|| BucketName::new(&bucket_stem(&site.name, &share)).ok());
         let reason = "the name of the copy's bucket would be too long; choose one of up to 59 \
                       characters with --bucket";
         let bucket = bucket.filter(|it| old_bucket(it).is_some());
@@ -170,7 +192,7 @@ impl Sites<'_> {
             .definitions()
             .copies
             .iter()
-            .filter(|copy| !copy.done)
+            .filter(|copy| !copy.done && !copy.is_part)
             .count()
             >= COPIES_MAX
         {
@@ -189,20 +211,22 @@ impl Sites<'_> {
             done: false,
             public: false,
             missing: 0,
+            is_part: false,
         })
     }
 
-    /// Checks that a new copy's buckets are empty, or hold an earlier copy of the same share.
-    async fn claim_buckets(&self, copy: &SiteCopy, context: &CallContext) -> Result<(), Failure> {
-        let Some([bucket, old]) = copy.buckets() else {
-            return Ok(());
-        };
-        let (objects, source) = (
-            self.service.objects(),
-            format!("{}/{}", copy.site, copy.origin.share()),
-        );
-        let mut state = CopyState::read(&objects, &bucket).await?;
-        for name in [&bucket, &old] {
+    /// Prepares the buckets of a new copy, if they are empty or hold an earlier copy of the same
+    /// share. Otherwise it returns the one that is in use.
+    pub(super) async fn claim_buckets<'b>(
+        &self,
+        (site, share): (&SiteName, &Share),
+        buckets @ [bucket, _]: &'b [BucketName; 2],
+        time_ms: u64,
+        context: &CallContext,
+    ) -> Result<Result<(), &'b BucketName>, Failure> {
+        let (objects, source) = (self.service.objects(), format!("{site}/{share}"));
+        let mut state = CopyState::read(&objects, bucket).await?;
+        for name in buckets {
             let share = Share::Bucket(name.clone());
             let is_taken = self.service.check_writable(name).is_err()
                 || self
@@ -211,9 +235,7 @@ impl Sites<'_> {
                     .iter()
                     .any(|copy| copy.target == share && !copy.done);
             if is_taken || (state.source != source && !self.is_empty(&share, "").await?) {
-                return Err(Failure::params(format!(
-                    "the bucket {name} is in use; choose another one with --bucket"
-                )));
+                return Ok(Err(name));
             }
         }
         if state.source != source {
@@ -224,15 +246,13 @@ impl Sites<'_> {
         }
         state.acceptance = 0;
         if context.dry.is_none() {
-            objects
-                .create_bucket_with(&bucket, copy.time_ms, false)
-                .await?;
-            state.write(&objects, &bucket).await?;
+            objects.create_bucket_with(bucket, time_ms, false).await?;
+            state.write(&objects, bucket).await?;
         }
-        Ok(())
+        Ok(Ok(()))
     }
 
-    async fn is_empty(&self, share: &Share, prefix: &str) -> Result<bool, Failure> {
+    pub(super) async fn is_empty(&self, share: &Share, prefix: &str) -> Result<bool, Failure> {
         let (objects, [after, until]) = (&self.service.objects(), bounds(prefix));
         let (heads, _) = Collection { objects, share }
             .heads(after.as_deref(), until.as_deref())
@@ -253,6 +273,13 @@ impl Sites<'_> {
         let reason = format!("there is no such {kind}; see `roundel site list`");
         let copy = sites.copy(&site.name, share, is_restore);
         let copy = copy.ok_or_else(|| Failure::new(Code::NotFound, reason))?;
+        if copy.is_part {
+            return Err(Failure::params(format!(
+                "this belongs to the restore of everything; stop that with `roundel site restore \
+                 {} --stop`",
+                site.name
+            )));
+        }
         self.service
             .define(vec![(copy.slot(), None)], context)
             .await?;
@@ -277,6 +304,11 @@ impl Sites<'_> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
+        if is_everything(args, "share") {
+            return self
+                .restore_ring(&self.site_named(args, "site")?, args, context)
+                .await;
+        }
         let ((site, share), is_old) = (self.site_and_share(args)?, flag(args, "old")?);
         if flag(args, "stop")? {
             return self.stop_copy(&site, &share, true, context).await;
@@ -322,6 +354,10 @@ impl Sites<'_> {
         let is_whole = matches!(origin, Origin::Copy(_));
         let mut restore = self.new_definition(&site, origin, target).await?;
         restore.missing = if is_whole { files } else { 0 };
+        let changes = self.leave_out_targets([(&share, &restore.target)].into_iter(), context)?;
+        if !changes.is_empty() {
+            self.service.define(changes, context).await?;
+        }
         if let Some(bucket) = restore.bucket().filter(|_| context.dry.is_none()) {
             self.service
                 .objects()
@@ -384,11 +420,7 @@ impl Sites<'_> {
                 &kept,
             ));
         };
-        Ok(match status.problem {
-            // It lacks the versions that the owner wants to undo.
-            Some(CopyProblem::Held(_)) => status.objects,
-            _ => status.objects.saturating_add(status.lacking),
-        })
+        Ok(expected_files(status))
     }
 
     pub(super) async fn store_copy(
@@ -403,6 +435,15 @@ impl Sites<'_> {
     }
 }
 
+/// Returns the number of files that a restore of a copy should bring.
+pub(super) fn expected_files(status: &CopyStatus) -> u64 {
+    match status.problem {
+        // It lacks the versions that the owner wants to undo.
+        Some(CopyProblem::Held(_)) => status.objects,
+        _ => status.objects.saturating_add(status.lacking),
+    }
+}
+
 fn describe(copy: &SiteCopy) -> Value {
     json!({"site": copy.site, "share": copy.origin.share(),
         "bucket": copy.bucket().map(BucketName::as_str)})
@@ -411,6 +452,7 @@ fn describe(copy: &SiteCopy) -> Value {
 fn not_offered(problem: &str, offered: &[Share]) -> Failure {
     let names: Vec<String> = offered
         .iter()
+        .filter(|share| !is_reserved(share))
         .map(|share| format!("{:?}", share.to_string()))
         .collect();
     let next = match names.is_empty() {
@@ -421,9 +463,11 @@ fn not_offered(problem: &str, offered: &[Share]) -> Failure {
 }
 
 /// Returns `SITE.BUCKET`, or `SITE.keys-` and the letters and digits of a prefix.
-fn default_bucket(site: &Site, share: &Share) -> Option<BucketName> {
+pub(super) fn bucket_stem(site: &SiteName, share: &Share) -> String {
     let name = match share {
         Share::Bucket(bucket) => bucket.to_string(),
+        Share::Keys(prefix) if prefix == SETTINGS => "settings".to_owned(),
+        Share::Keys(prefix) if prefix == STRONG_KEYS => "strong-keys".to_owned(),
         Share::Keys(prefix) => {
             let words = prefix.split(|character: char| !character.is_ascii_alphanumeric());
             let words = ["keys"]
@@ -432,5 +476,5 @@ fn default_bucket(site: &Site, share: &Share) -> Option<BucketName> {
             words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
         }
     };
-    BucketName::new(&format!("{}.{name}", site.name)).ok()
+    format!("{site}.{name}")
 }

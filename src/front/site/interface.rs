@@ -11,7 +11,7 @@ use roundel_script::BoxFuture;
 use roundel_security::identity::Identity;
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
-use roundel_service::front::site::{Link, Membership, PairedSite, SiteLinks};
+use roundel_service::front::site::{Link, Membership, OffSite, PairedSite, SiteLinks};
 use roundel_service::method::Outcome;
 use roundel_wire::jsonrpc::{Dest, Request};
 
@@ -39,6 +39,16 @@ impl SiteLinks for Sites<'_> {
 
     fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {
         Sites::copied_site(self, bucket)
+    }
+
+    fn off_site(&self, bucket: &BucketName) -> Vec<OffSite> {
+        Sites::off_site(self, bucket)
+    }
+
+    fn rings(&self) -> Vec<String> {
+        let pairings = &self.tables().pairings;
+        let hellos = pairings.values().filter_map(|it| it.hello.as_ref());
+        hellos.map(|hello| hello.ring.to_string()).collect()
     }
 
     fn carried_groups(&self) -> BTreeSet<String> {

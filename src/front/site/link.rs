@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use tokio::sync::{oneshot, watch};
@@ -29,6 +30,8 @@ pub struct SiteLink {
     /// The address of the other end, or of the server in between.
     pub(super) address: IpAddr,
     pub(crate) opened: Time,
+    /// The other end is on this board's LAN.
+    is_local: AtomicBool,
     state: Mutex<State>,
     /// Signalled when the machine may have new output.
     output: watch::Sender<()>,
@@ -54,6 +57,7 @@ impl SiteLink {
             board,
             address,
             opened: now,
+            is_local: AtomicBool::new(false),
             state: Mutex::new(State {
                 machine,
                 waiting: BTreeMap::new(),
@@ -117,9 +121,26 @@ impl SiteLink {
         !state.is_closed && state.machine.peer().is_some()
     }
 
-    /// Returns the site's latest hello.
+    /// Returns the site's latest hello, unless that is abridged.
     pub(super) fn peer(&self) -> Option<Hello> {
-        self.with_machine(|machine| machine.peer().cloned())
+        self.with_machine(|machine| machine.peer().filter(|it| !it.is_abridged()).cloned())
+    }
+
+    /// Returns whether the site has listed a version of the protocol.
+    pub(super) fn supports(&self, version: u8) -> bool {
+        self.with_machine(|machine| {
+            machine
+                .peer()
+                .is_some_and(|it| it.versions.contains(&version))
+        })
+    }
+
+    pub(super) fn is_local(&self) -> bool {
+        self.is_local.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_local(&self, is_local: bool) {
+        self.is_local.store(is_local, Ordering::Relaxed);
     }
 
     /// Sends a request at once.

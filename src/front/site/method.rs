@@ -6,7 +6,8 @@ use roundel_base::access::Scope;
 use roundel_base::object::BucketName;
 use roundel_base::program::{Definition, Kind, Slot};
 use roundel_base::site::{
-    ADDRESSES_MAX, RATE_KIB_MAX, RATE_KIB_MIN, SHARES_MAX, Share, SiteName, TEXT_BYTES_MAX,
+    ADDRESSES_MAX, NameError, RATE_KIB_DEFAULT, RATE_KIB_MAX, RATE_KIB_MIN, SHARES_MAX, Share,
+    SiteName, TEXT_BYTES_MAX,
 };
 use roundel_script::BoxFuture;
 use roundel_service::Failure;
@@ -18,7 +19,10 @@ use roundel_wire::jsonrpc::Code;
 
 use super::Sites;
 use super::definition::{Route, Site};
-use crate::wire::Address;
+use crate::wire::{Address, BUCKETS_MAX, is_reserved};
+
+/// Stands for the whole ring where a method takes a share.
+pub(super) const EVERYTHING: &str = "*";
 
 impl Sites<'_> {
     /// Runs a method of `method/site`. Boxed, so that the futures of other calls stay small.
@@ -56,7 +60,13 @@ impl Sites<'_> {
         if !is_restricted {
             self.refresh().await;
         }
-        to_json(&self.describe_sites(is_restricted))
+        let mut result = self.describe_sites(is_restricted);
+        if !is_restricted && self.has_sites() {
+            result["only_at_home"] = self.only_at_home().await.into();
+            let sites = self.definitions();
+            result["kept_buckets"] = sites.copied.keys().map(BucketName::as_str).collect();
+        }
+        to_json(&result)
     }
 
     async fn set_site(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
@@ -68,23 +78,16 @@ impl Sites<'_> {
                 word => Some(Scope::from_word(word).ok_or_else(|| Failure::params(reason))?),
             };
         }
-        if let Some(share) = share(args, "unshare")? {
-            let count = site.shares.len();
-            site.shares.retain(|it| *it != share);
-            if site.shares.len() == count {
-                let reason =
-                    format!("{share} is not shared with this site; see `roundel site list`");
-                return Err(Failure::new(Code::NotFound, reason));
-            }
+        self.set_sharing(&mut site, args).await?;
+        self.set_shares(&mut site, args).await?;
+        if args
+            .number("rate_kib", 0_u32, 0)
+            .is_ok_and(|rate| rate.is_some())
+        {
+            (site.rate_kib, site.has_rate) = (RATE_KIB_DEFAULT, false);
+        } else if let Some(rate_kib) = args.number("rate_kib", RATE_KIB_MIN, RATE_KIB_MAX)? {
+            (site.rate_kib, site.has_rate) = (rate_kib, true);
         }
-        if let Some(share) = share(args, "share")?.filter(|share| !site.shares.contains(share)) {
-            if let Share::Bucket(bucket) = &share {
-                self.service.objects().bucket(bucket).await?;
-            }
-            site.shares.push(share);
-        }
-        let rate_kib = args.number("rate_kib", RATE_KIB_MIN, RATE_KIB_MAX)?;
-        site.rate_kib = rate_kib.unwrap_or(site.rate_kib);
         if args.raw("serve").is_some_and(|value| !value.is_null()) {
             site.serve = flag(args, "serve")?;
         }
@@ -110,10 +113,53 @@ impl Sites<'_> {
         Ok(json!({"name": site.name}))
     }
 
+    /// Adds or withdraws a single share. In a ring that is shared as a whole, that puts it back or
+    /// leaves it out.
+    async fn set_shares(&self, site: &mut Site, args: &Args<'_>) -> Result<(), Failure> {
+        let single = |parameter| match is_everything(args, parameter) {
+            true => Ok(None),
+            false => share(args, parameter),
+        };
+        if let Some(share) = single("unshare")? {
+            let was_shared = self.definitions().is_shared(site, &share);
+            let was_named = site.shares.contains(&share);
+            if !was_shared {
+                let reason =
+                    format!("{share} is not shared with this site; see `roundel site list`");
+                return Err(Failure::new(Code::NotFound, reason));
+            }
+            site.shares.retain(|it| *it != share);
+            if let Some(sharing) = &mut site.sharing {
+                match self.check_can_leave_out(&share).await {
+                    Ok(()) => sharing.left_out.push(share),
+                    Err(failure) if !was_named => return Err(failure),
+                    Err(_) => {}
+                }
+            }
+        }
+        if let Some(share) = single("share")? {
+            if let Some(sharing) = &mut site.sharing {
+                sharing.left_out.retain(|it| *it != share);
+            }
+            if let Share::Bucket(bucket) = &share
+                && !site.shares.contains(&share)
+            {
+                self.service.objects().bucket(bucket).await?;
+            }
+            if !self.definitions().is_shared(site, &share) {
+                site.shares.push(share);
+            }
+        }
+        Ok(())
+    }
+
     async fn remove_site(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
         let (site, sites) = (self.site_named(args, "name")?, self.definitions());
         let slots = [Kind::Site, Kind::SiteBoards].map(|kind| slot(kind, site.name.as_str()));
-        let copies = sites.copies_of(&site.name).map(|copy| copy.slot());
+        let copies = sites.copies_of(&site.name).filter(|copy| !copy.is_part);
+        let copies = copies
+            .map(|copy| copy.slot())
+            .chain(sites.ring_slots(&site.name));
         let changes = slots.into_iter().chain(copies).map(|slot| (slot, None));
         self.service.define(changes.collect(), context).await?;
         for copy in sites.copies_of(&site.name) {
@@ -145,9 +191,7 @@ impl Sites<'_> {
 
     /// Returns the site whose copy is in this bucket. Only that copy may write it.
     pub(crate) fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {
-        self.definitions()
-            .copy_in(bucket)
-            .map(|copy| copy.site.clone())
+        self.definitions().copied.get(bucket).cloned()
     }
 
     pub(super) fn site_change(
@@ -169,6 +213,10 @@ fn check_settings(site: &Site) -> Result<(), Failure> {
             "a site may have {SHARES_MAX} shares; withdraw one first"
         )));
     }
+    if (site.sharing.iter()).any(|it| it.left_out.len() > BUCKETS_MAX) {
+        let reason = format!("{BUCKETS_MAX} buckets may be left out; put one back first");
+        return Err(Failure::params(reason));
+    }
     match site.serve && !matches!(site.route, Route::Invited { through: None, .. }) {
         true => Err(Failure::params(
             "a server must be reachable, and the site must dial it; invite the site with 'reach'",
@@ -177,8 +225,18 @@ fn check_settings(site: &Site) -> Result<(), Failure> {
     }
 }
 
+/// Returns whether a parameter names the whole ring.
+pub(super) fn is_everything(args: &Args<'_>, parameter: &str) -> bool {
+    (args.text_of(parameter).ok().flatten()).is_some_and(|text| text == EVERYTHING)
+}
+
 pub(super) fn share(args: &Args<'_>, parameter: &str) -> Result<Option<Share>, Failure> {
-    let share = args.text_of(parameter)?.map(|text| Share::parse(&text));
+    let share = args.text_of(parameter)?.map(|text| {
+        let share = Share::parse(&text)?;
+        (!is_reserved(&share))
+            .then_some(share)
+            .ok_or(NameError::Share)
+    });
     share
         .transpose()
         .map_err(|error| Failure::params(format!("parameter '{parameter}': {error}")))
@@ -200,7 +258,7 @@ pub(super) fn addresses(
 }
 
 /// Parses a parameter that is a text or a list of texts.
-fn texts(
+pub(super) fn texts(
     args: &Args<'_>,
     parameter: &str,
     count_max: usize,

@@ -15,9 +15,11 @@
 //! | `session` | opens and closes links, keeps their hellos current, and passes shouts on |
 //! | `request` | calls at a site, and the requests of a site |
 //! | `copier` | runs the passes of a link's copies when they are due |
+//! | `ring` | the copy of a whole ring, as a list of such copies |
+//! | `rate` | the limit on a link's rate, and the time that a copy has left |
 //! | `state` | the links and the status of copies on this board |
 //! | `view` | what this board knows of all links of its ring; which board dials |
-//! | `progress` | notices copies that have stalled |
+//! | `progress` | measures the speed of copies, and notices those that have stalled |
 //! | `report` | the result of `get_sites`, and the problems for `status` |
 //! | `interface` | what the core and the council may use |
 
@@ -33,8 +35,10 @@ mod pairing;
 #[doc(hidden)]
 pub mod problem;
 mod progress;
+mod rate;
 mod report;
 mod request;
+mod ring;
 mod session;
 mod state;
 mod view;

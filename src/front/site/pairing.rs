@@ -10,19 +10,19 @@ use serde_json::{Value, json};
 use roundel_base::access::{Caller, Scope};
 use roundel_base::id::Id;
 use roundel_base::program::{Definition, Kind, Slot};
-use roundel_base::site::{SITES_MAX, SiteName};
+use roundel_base::site::{ADDRESSES_MAX, SITES_MAX, SiteName};
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
 use roundel_service::front::site::site_name;
 use roundel_service::method::Args;
-use roundel_service::program::slot;
+use roundel_service::program::{flag, slot};
 use roundel_wire::jsonrpc::Code;
 
 use super::Sites;
 use super::definition::{Route, Site, SiteBoards};
 use super::method::addresses;
 use super::state::Destination;
-use crate::wire::{Greeting, Invitation, Verdict};
+use crate::wire::{Address, Greeting, Invitation, Verdict};
 
 /// The lifetime of an invitation: a week.
 pub(super) const INVITATION_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
@@ -86,7 +86,7 @@ impl Sites<'_> {
             secret: *random.first_chunk().expect("it has 32 bytes"),
             name: own_name,
             boards: self.own_ring().await?.1,
-            addresses: addresses.clone(),
+            addresses: self.with_lan_address(&addresses, args).await?,
             ticket,
         };
         let route = Route::Invited {
@@ -106,6 +106,28 @@ impl Sites<'_> {
             json!({"name": site.name, "invitation": invitation.to_text(),
             "expires_s": INVITATION_TIME_MAX.as_secs()}),
         )
+    }
+
+    /// Returns the addresses for an invitation. A ring that is still on this LAN tries this board
+    /// first, because few routers lead from inside to their own outside address.
+    async fn with_lan_address(
+        &self,
+        outside: &[Address],
+        args: &Args<'_>,
+    ) -> Result<Vec<Address>, Failure> {
+        if !flag(args, "nearby")? {
+            return Ok(outside.to_vec());
+        } else if site_name(args, "through")?.is_some() || outside.len() == ADDRESSES_MAX {
+            return Err(Failure::params(format!(
+                "'nearby' goes with 'reach', and counts as one of its {ADDRESSES_MAX} addresses; \
+                 leave it out"
+            )));
+        }
+        let own = Address {
+            host: self.service.overview().await?.endpoint.ip().to_string(),
+            port: self.site_port(),
+        };
+        Ok([&[own], outside].concat())
     }
 
     pub(crate) fn suggested_name(&self) -> SiteName {
@@ -171,7 +193,8 @@ impl Sites<'_> {
         } else if old.is_some() && given.is_none() {
             return Err(Failure::params(format!(
                 "a site {name} exists; choose another name with --name. If this is the same \
-                 owner's new ring, add --name {name}, which gives it that site's rights and copies"
+                 owner's new ring, add --name {name}, which gives it that site's rights and \
+                 copies. On the web page, choose Pair again beside that site"
             )));
         }
         self.prepare_pairing(&name, context).await?;
@@ -222,13 +245,19 @@ impl Sites<'_> {
                 return Err(unavailable(reason.into()));
             }
             Err(error) => {
-                let port = to.addresses.first().map_or(0, |address| address.port);
+                let port = to.addresses.last().map_or(0, |address| address.port);
                 let remedy = match to.ticket {
-                    Some(_) => "that ring must have a link to its server".to_owned(),
-                    None => format!("its router must forward TCP port {port} to one of its boards"),
+                    Some(_) => {
+                        "that ring must have a link to its server. Then try again".to_owned()
+                    }
+                    None => format!(
+                        "its router must forward TCP port {port} to one of its boards. Behind \
+                         carrier NAT or a second router that cannot work: invite from this side \
+                         instead, use an IPv6 address, or meet through a third ring"
+                    ),
                 };
                 return Err(unavailable(format!(
-                    "cannot reach the other ring ({error}); {remedy}. Then try again"
+                    "cannot reach the other ring ({error}); {remedy}"
                 )));
             }
         };

@@ -9,6 +9,7 @@ use roundel_service::health::{Action, Alert, AlertKind, Subject, Wording, senten
 
 use super::definition::SiteCopy;
 use crate::machine::copy::HOLD_DAYS;
+use crate::wire::is_reserved;
 
 const SEE_SITES: &str = "Open Sites on the web page to see why.";
 
@@ -43,6 +44,28 @@ pub enum CopyName {
     Restore(String),
     /// The site keeps it.
     Remote(Share),
+}
+
+impl CopyName {
+    /// Returns the end of a problem's key, and the subject of its headline.
+    fn describe(&self, site: &SiteName) -> (String, String) {
+        match self {
+            CopyName::Kept(id) => (id.clone(), format!("A copy of site {site}'s data")),
+            CopyName::Restore(id) => (id.clone(), format!("A restore from site {site}")),
+            CopyName::Remote(share) if is_reserved(share) => (
+                "ring".to_owned(),
+                format!("The copy of this ring at site {site}"),
+            ),
+            CopyName::Remote(share @ Share::Bucket(bucket)) => (
+                share.to_string(),
+                format!("The copy of the bucket {bucket} at site {site}"),
+            ),
+            CopyName::Remote(share) => (
+                share.to_string(),
+                format!("The copy of this ring's keys at site {site}"),
+            ),
+        }
+    }
 }
 
 impl SiteProblem {
@@ -93,24 +116,27 @@ impl SiteProblem {
                 whole_ms,
                 is_held,
             } => {
-                let (suffix, name) = match copy {
-                    CopyName::Kept(id) => (id.clone(), format!("A copy of site {site}'s data")),
-                    CopyName::Restore(id) => (id.clone(), format!("A restore from site {site}")),
-                    CopyName::Remote(share @ Share::Bucket(bucket)) => (
-                        share.to_string(),
-                        format!("The copy of the bucket {bucket} at site {site}"),
-                    ),
-                    CopyName::Remote(share) => (
-                        share.to_string(),
-                        format!("The copy of this ring's keys at site {site}"),
-                    ),
-                };
+                let (suffix, name) = copy.describe(site);
+                let is_ring = ["ring", "*"].contains(&suffix.as_str());
                 let since = match whole_ms {
                     Some(at) => format!("was last complete on {:.10}", WallTime(*at).to_string()),
+                    None if is_ring => "lacks a first complete copy of a part".to_owned(),
                     None => "has never been complete".to_owned(),
                 };
                 let advice = |it| advice(it, site, matches!(copy, CopyName::Remote(_)));
+                let mut suffix = format!("/{suffix}");
                 let (code, wording) = match obstacle {
+                    Some((it @ CopyProblem::OtherRing, text)) => {
+                        let headline = match copy {
+                            CopyName::Remote(_) => {
+                                format!("Site {site} keeps a copy of your earlier ring")
+                            }
+                            _ => format!("{name} waits to be restored"),
+                        };
+                        let wording =
+                            Wording::new(headline, advice(it), format!("{text} It {since}."));
+                        ("site_copy_earlier", wording)
+                    }
                     Some((it, text)) if *is_held => (
                         "site_copy_held",
                         Wording::new(format!("{name} is held"), advice(it), text),
@@ -132,7 +158,11 @@ impl SiteProblem {
                         ),
                     ),
                 };
-                let alert = alert(code, &format!("/{suffix}"), wording);
+                // A whole ring can have a hold and another problem at once.
+                if *is_held && is_ring {
+                    suffix += " held";
+                }
+                let alert = alert(code, &suffix, wording);
                 match copy {
                     CopyName::Remote(Share::Bucket(bucket)) => {
                         alert.about(Subject::Bucket(bucket.to_string()))
@@ -195,7 +225,10 @@ pub(super) fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: b
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
     let is_shown = is_detailed && share.chars().all(is_plain);
     let share = if is_shown { &share } else { "SHARE" };
-    let keep = format!("roundel site keep {site} {share}");
+    let keep = match copy.is_part {
+        true => format!("roundel site keep {site}"),
+        false => format!("roundel site keep {site} {share}"),
+    };
     if let Some(file) = large_file(problem, is_detailed) {
         return match copy.is_restore() {
             true => format!("{file} Add a larger disk."),
@@ -203,6 +236,13 @@ pub(super) fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: b
         };
     }
     match problem {
+        CopyProblem::Held(count) if copy.is_part => format!(
+            "Site {site} has removed, replaced or left out {}. The earlier files are kept for \
+             {HOLD_DAYS} days, and new ones still arrive while there is room. `roundel site` and \
+             Sites on the web page name the buckets. For each one whose change was meant, choose \
+             Accept removals, or run `{keep} BUCKET --accept-removals`.",
+            counted(count, "file")
+        ),
         CopyProblem::Held(count) => format!(
             "Site {site} has removed or replaced {}, so much of the copy has now changed. \
              The earlier files are kept for {HOLD_DAYS} days, and new ones still arrive while \
@@ -217,6 +257,10 @@ pub(super) fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: b
             "This ring's disks are too full for more. Remove files, or add a larger disk."
                 .to_owned()
         }
+        CopyProblem::OtherRing if copy.is_part => format!(
+            "Site {site} is now another ring, so the copy is left as it is. It goes on by itself \
+             once its owner has restored the data."
+        ),
         CopyProblem::OtherRing => format!(
             "Site {site} is now another ring, so the copy is left as it is. Once its owner has \
              restored the data, run `{keep}`."
@@ -277,6 +321,40 @@ pub(super) fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed
         CopyProblem::Remote(reason) => format!("This ring could not answer: {reason}."),
         CopyProblem::Local(reason) => format!("Site {site} could not store the copy: {reason}."),
         other => common_problem(other, is_detailed),
+    }
+}
+
+/// Describes the files that the restore of a part lacks.
+pub(super) fn missing_files(count: u64) -> String {
+    format!(
+        "{} had not reached the copy, or only in an earlier version. Everything else is back.",
+        counted(count, "file")
+    )
+}
+
+/// Like [`remote_problem`], for a part of this whole ring.
+pub(super) fn remote_ring_problem(
+    problem: &CopyProblem,
+    site: &SiteName,
+    is_detailed: bool,
+) -> String {
+    match problem {
+        CopyProblem::Held(count) => format!(
+            "This ring has removed, replaced or left out {}, so site {site} keeps the earlier \
+             ones for {HOLD_DAYS} days. \
+             If you did not mean that, undo it, or choose Restore everything \
+             under Sites, which offers the state before the change. Ask the owner of site {site} \
+             to accept the change once you have all your files.",
+            counted(count, "file")
+        ),
+        CopyProblem::OtherRing => format!(
+            "Choose Restore everything under Sites, or run `roundel site restore {site}`. The \
+             copy stays as it is until then, and goes on by itself afterwards."
+        ),
+        CopyProblem::NotShared => {
+            "This ring no longer shares itself, so the copy is not updated.".to_owned()
+        }
+        other => remote_problem(other, site, is_detailed),
     }
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use roundel_base::access::Scope;
-use roundel_base::site::{CopyProblem, CopyStatus, SITES_MAX, Share};
+use roundel_base::site::{
+    CARRIER_NAT, CopyProblem, CopyStatus, NO_PUBLIC_ADDRESS, SITES_MAX, Share,
+};
 use roundel_base::text::counted;
 use roundel_base::time::Now;
 use roundel_service::health::problem::{Access, Table};
@@ -14,20 +16,27 @@ use roundel_service::health::{Alert, Report};
 use super::Sites;
 use super::definition::{Definitions, Route, Site, SiteCopy};
 use super::pairing::INVITATION_TIME_MAX;
-use super::problem::{CopyName, SiteProblem, own_problem, remote_problem};
+use super::problem::{
+    CopyName, SiteProblem, missing_files, own_problem, remote_problem, remote_ring_problem,
+};
 use super::state::{Pairing, Tables};
+use crate::wire::is_reserved;
 
 /// A site without a link for this long is a problem.
 const UNLINKED_TIME_MAX: Duration = Duration::from_secs(30);
 /// A copy that has not been complete for this long is a problem.
-const INCOMPLETE_TIME_MAX: Duration = Duration::from_secs(3 * 86_400);
+pub(super) const INCOMPLETE_TIME_MAX: Duration = Duration::from_secs(3 * 86_400);
+
+/// What works where no port can be forwarded.
+const OTHER_WAYS: &str = "Let the other side invite instead, invite with an IPv6 address, or meet \
+                          through a third ring.";
 
 /// Everything that a description of one site needs.
-struct SiteView<'a> {
-    site: &'a Site,
-    sites: &'a Definitions,
-    pairing: &'a Pairing,
-    tables: &'a Tables,
+pub(super) struct SiteView<'a> {
+    pub(super) site: &'a Site,
+    pub(super) sites: &'a Definitions,
+    pub(super) pairing: &'a Pairing,
+    pub(super) tables: &'a Tables,
     now: Now,
     port: u16,
 }
@@ -68,6 +77,8 @@ impl Sites<'_> {
 
     pub(crate) fn add_problems(&self, report: &mut Report) {
         report.add_all(self.problems());
+        let sites = self.definitions();
+        report.has_only_copies = self.tables().inventory.has_only_copies(&sites);
         report.add_all(Access::near_limit(
             Table::Sites,
             self.definitions().sites.len(),
@@ -106,15 +117,27 @@ impl SiteView<'_> {
             Route::Invited { through, .. } => (true, through.as_ref()),
             Route::Dialled { .. } => (false, None),
         };
-        let copies = self
-            .sites
-            .copies_of(&site.name)
-            .map(|copy| self.copy_row(copy));
-        let remote = self.remote_copies().map(|(share, status)| {
-            let problem = status.problem.as_ref();
-            let problem = problem.map(|it| remote_problem(it, &site.name, true));
-            status_row(share, status, problem)
+        let copies = self.sites.copies_of(&site.name);
+        let copies = copies.filter(|copy| !is_reserved(copy.origin.share()));
+        let copies = copies.map(|copy| self.copy_row(copy));
+        let describe = if self.is_kept_whole() {
+            remote_ring_problem
+        } else {
+            remote_problem
+        };
+        let remote = self
+            .remote_copies()
+            .filter(|(share, _)| !is_reserved(share));
+        let remote = remote.map(|(share, status)| {
+            let problem = status
+                .problem
+                .as_ref()
+                .map(|it| describe(it, &site.name, true));
+            let mut row = self.status_row(share, status, problem, false);
+            extend(&mut row, json!({"part": self.is_kept_whole()}));
+            row
         });
+        let offered = pairing.hello.iter().flat_map(|hello| &hello.shares);
         let mut row = json!({
             "board": pairing.open_link().map(|_| me).or(holder),
             "boards": site.boards.len(),
@@ -123,16 +146,20 @@ impl SiteView<'_> {
             "through": through,
             "allow": site.allow.map_or("none", Scope::as_str),
             "rate_kib": site.rate_kib,
+            "has_rate": site.chosen_rate_kib().is_some(),
+            "local": pairing.is_local && pairing.is_linked(),
+            "router_problem": self.router_problem(),
             "serve": site.serve,
             "map_port": site.map_port,
             "carry": site.carry,
             "shares": site.shares,
-            "offered": pairing.hello.as_ref().map_or(&[][..], |hello| &hello.shares),
+            "offered": Vec::from_iter(offered.filter(|share| !is_reserved(share))),
             "copies": copies.collect::<Value>(),
             "remote_copies": remote.collect::<Value>(),
             "problem": self.link_problem(),
         });
         extend(&mut row, self.summary());
+        extend(&mut row, self.ring_details());
         row
     }
 
@@ -143,21 +170,50 @@ impl SiteView<'_> {
             .as_ref()
             .map(|problem| own_problem(problem, copy, true));
         let missing = if copy.done { copy.missing } else { 0 };
+        let problem = problem.or((missing > 0 && copy.is_part).then(|| missing_files(missing)));
         let problem = problem.or((missing > 0).then(|| format!(
             "{} did not come back: the copy was incomplete, or lost them meanwhile. Those that it \
              lost are among its old files (`roundel site restore --old`).",
             counted(missing, "file"))));
-        let mut row = status_row(copy.origin.share(), &status, problem);
+        let mut row = self.status_row(copy.origin.share(), &status, problem, true);
         let more = json!({"bucket": copy.bucket().map(ToString::to_string),
             "restore": copy.is_restore(), "done": copy.done, "missing": missing,
-            "public": copy.public,
+            "public": copy.public, "part": copy.is_part,
             "max_bytes": settings.map(|it| it.max_bytes),
             "keep_days": settings.map(|it| it.keep_days)});
         extend(&mut row, more);
         row
     }
 
-    fn status(&self, copy: &SiteCopy) -> CopyStatus {
+    pub(super) fn status_row(
+        &self,
+        share: &Share,
+        status: &CopyStatus,
+        problem: Option<String>,
+        is_inbound: bool,
+    ) -> Value {
+        let is_moving = self.pairing.is_linked() && (status.running || problem.is_none());
+        let pace = (is_moving && status.lacking_bytes > 0)
+            .then(|| self.pace(status.lacking_bytes, is_inbound));
+        let (left_s, limited_by) = pace.unzip();
+        json!({"share": share, "restore": false, "done": false, "running": status.running,
+            "objects": status.objects, "bytes": status.bytes, "old_bytes": status.old_bytes,
+            "lacking": status.lacking, "lacking_bytes": status.lacking_bytes,
+            "left_s": left_s.flatten(), "limited_by": limited_by,
+            "held": matches!(status.problem, Some(CopyProblem::Held(_))),
+            "earlier_ring": status.problem == Some(CopyProblem::OtherRing),
+            "whole_at": status.whole_at, "problem": problem})
+    }
+
+    /// Returns whether the site's copies are the parts of this whole ring.
+    fn is_kept_whole(&self) -> bool {
+        self.pairing
+            .hello
+            .as_ref()
+            .is_some_and(|it| it.keeps_ring())
+    }
+
+    pub(super) fn status(&self, copy: &SiteCopy) -> CopyStatus {
         self.tables
             .statuses
             .get(&copy.id)
@@ -194,11 +250,7 @@ impl SiteView<'_> {
     }
 
     fn link_remedy(&self) -> String {
-        let (site, name) = (self.site, &self.site.name);
-        let port = site
-            .addresses()
-            .first()
-            .map_or(self.port, |address| address.port);
+        let (site, name, port) = (self.site, &self.site.name, self.outside_port());
         match &site.route {
             Route::Invited {
                 through: Some(server),
@@ -206,7 +258,7 @@ impl SiteView<'_> {
             } => {
                 format!("Check that its boards are on, and that the server {server} has a link.")
             }
-            Route::Invited { .. } => self.port_remedy(port),
+            Route::Invited { .. } => self.router_problem().unwrap_or_else(|| self.port_remedy()),
             Route::Dialled {
                 ticket: Some(_), ..
             } => "Check that its boards and its server are on.".to_owned(),
@@ -217,37 +269,60 @@ impl SiteView<'_> {
         }
     }
 
-    fn port_remedy(&self, port: u16) -> String {
-        let (own, tables) = (self.port, self.tables);
-        let unmapped = tables
-            .mapping_errors
-            .get(&port)
-            .filter(|_| self.site.map_port);
-        match (&tables.listen_error, unmapped) {
-            (Some(error), _) => format!(
-                "This board cannot listen on TCP port {own}: {error}. Free the port, or set \
+    /// The addresses of an invitation end with one on the internet.
+    fn outside_port(&self) -> u16 {
+        (self.site.addresses().last()).map_or(self.port, |address| address.port)
+    }
+
+    /// Describes what is known to keep a site on the internet from reaching this ring.
+    fn router_problem(&self) -> Option<String> {
+        let (own, port) = (self.port, self.outside_port());
+        if let Some(error) = &self.tables.listen_error {
+            return matches!(self.site.route, Route::Invited { through: None, .. }).then(|| {
+                format!(
+                    "This board cannot listen on TCP port {own}: {error}. Free the port, or set \
                  `site_port`."
+                )
+            });
+        }
+        let error = self.tables.mapping_errors.get(&port)?.as_ref();
+        Some(match error.filter(|_| self.site.map_port)?.as_str() {
+            CARRIER_NAT => format!(
+                "No port can be forwarded, because {CARRIER_NAT} (carrier NAT). {OTHER_WAYS}"
             ),
-            (None, Some(Some(error))) if error == roundel_base::site::CARRIER_NAT => format!(
-                "No port can be forwarded, because {error} (carrier NAT). Let the other site \
-                 invite yours with `roundel site invite`."
+            NO_PUBLIC_ADDRESS => format!(
+                "Your router has no public IPv4 address: it is offline, or behind another router \
+                 or your provider's (carrier NAT). Forwarding a port on it alone cannot work. \
+                 {OTHER_WAYS}"
             ),
-            (None, Some(Some(error))) => format!(
-                "Your router does not forward TCP port {port}: {error}. Allow UPnP in its \
-                 settings, or forward that port to port {own} of a board by hand."
+            error => format!(
+                "Your router does not forward TCP port {port}: {error}. If it has a public IPv4 \
+                 address, allow UPnP in its settings, or forward that port to port {own} of a \
+                 board by hand. Behind carrier NAT or a second router, neither works. {OTHER_WAYS}"
             ),
-            (None, Some(None)) => format!(
-                "Your router forwards TCP port {port}. Check that the site's boards are on, and \
-                 that your home has a public IPv4 address."
+        })
+    }
+
+    fn port_remedy(&self) -> String {
+        let (own, port) = (self.port, self.outside_port());
+        let check = match self.site.map_port && self.tables.mapping_errors.contains_key(&port) {
+            true => format!(
+                "Your router forwards TCP port {port}. Check that the site's boards are on."
             ),
-            (None, None) => format!(
+            false => format!(
                 "Check that its boards are on, and that your router forwards TCP port {port} to \
                  port {own} of a board that is online."
             ),
-        }
+        };
+        format!("{check} Behind carrier NAT or a second router, that is not enough. {OTHER_WAYS}")
     }
 
-    fn is_older(&self, time_ms: u64, age: Duration) -> bool {
+    /// Returns whether this board has known the site for longer than a copy may be incomplete.
+    pub(super) fn is_long_known(&self) -> bool {
+        self.now.time.since(self.pairing.since) > INCOMPLETE_TIME_MAX
+    }
+
+    pub(super) fn is_older(&self, time_ms: u64, age: Duration) -> bool {
         Duration::from_millis(self.now.wall.0.saturating_sub(time_ms)) > age
     }
 
@@ -255,14 +330,18 @@ impl SiteView<'_> {
     /// forget to resume their copies.
     fn watched_shares(&self) -> impl Iterator<Item = &Share> {
         let former = self.remote_copies().filter(|(share, status)| {
-            status.problem == Some(CopyProblem::OtherRing) && !self.site.shares.contains(share)
+            status.problem == Some(CopyProblem::OtherRing)
+                && !self.site.shares.contains(share)
+                && !self.is_kept_whole()
         });
         let all = self
             .site
             .shares
             .iter()
             .chain(former.map(|(share, _)| share));
-        all.filter(|_| self.site.is_paired())
+        all.filter(|_| {
+            self.site.is_paired() && !(self.is_kept_whole() && self.site.sharing.is_some())
+        })
     }
 
     fn problems(&self) -> Vec<SiteProblem> {
@@ -276,7 +355,11 @@ impl SiteView<'_> {
                 problems.push(SiteProblem::Stalled { is_inbound });
             }
         }
-        for copy in self.sites.copies_of(name).filter(|copy| !copy.done) {
+        for copy in self
+            .sites
+            .copies_of(name)
+            .filter(|copy| !copy.done && !copy.is_part)
+        {
             let status = self.status(copy);
             let copy_name = match copy.is_restore() {
                 true => CopyName::Restore(copy.id.to_string()),
@@ -288,14 +371,14 @@ impl SiteView<'_> {
                 own_problem(it, copy, false)
             }));
         }
-        let is_long_known = self.now.time.since(pairing.since) > INCOMPLETE_TIME_MAX;
         for share in self.watched_shares() {
             let reported = self.remote_copies().find(|(copied, _)| *copied == share);
             let status = reported
                 .map(|(_, status)| status.clone())
                 .unwrap_or_default();
-            let is_stale = (status.whole_at)
-                .map_or(is_long_known, |at| self.is_older(at, INCOMPLETE_TIME_MAX));
+            let is_stale = (status.whole_at).map_or(self.is_long_known(), |at| {
+                self.is_older(at, INCOMPLETE_TIME_MAX)
+            });
             let changed_ms = status.problem.as_ref().and_then(CopyProblem::changed_ms);
             problems.extend(changed_ms.map(|it| SiteProblem::Changed(share.clone(), it)));
             let copy = CopyName::Remote(share.clone());
@@ -303,12 +386,13 @@ impl SiteView<'_> {
                 remote_problem(it, name, false)
             }));
         }
+        problems.extend(self.ring_problems());
         problems
     }
 }
 
 /// Returns the problem of a copy, unless the next pass may well solve it.
-fn incomplete(
+pub(super) fn incomplete(
     copy: CopyName,
     status: &CopyStatus,
     is_stale: bool,
@@ -326,15 +410,7 @@ fn incomplete(
     })
 }
 
-fn status_row(share: &Share, status: &CopyStatus, problem: Option<String>) -> Value {
-    json!({"share": share, "restore": false, "done": false, "running": status.running,
-        "objects": status.objects, "bytes": status.bytes, "old_bytes": status.old_bytes,
-        "lacking": status.lacking, "lacking_bytes": status.lacking_bytes,
-        "held": matches!(status.problem, Some(CopyProblem::Held(_))),
-        "whole_at": status.whole_at, "problem": problem})
-}
-
-fn extend(row: &mut Value, more: Value) {
+pub(super) fn extend(row: &mut Value, more: Value) {
     if let (Value::Object(row), Value::Object(more)) = (row, more) {
         row.extend(more);
     }

@@ -20,8 +20,8 @@ use roundel_wire::jsonrpc::{Code, Dest, Json, Message, Request as RpcRequest, Re
 use super::Sites;
 use super::definition::Site;
 use super::link::SiteLink;
-use crate::machine::collection::Collection;
-use crate::wire::{Comparison, Origin, Refusal, Request, reason};
+use crate::machine::collection::{Collection, respond_with};
+use crate::wire::{Comparison, Origin, Refusal, Request, reason, settings_share};
 
 /// The rate does not limit the work for smaller responses. Each is therefore delayed by the time
 /// that it took, so a site never keeps the ring busy for more than half of the time.
@@ -177,10 +177,43 @@ impl Sites<'_> {
                 Ok(response.emit().into())
             }
             (Some(site), Request::Compare { origin, .. } | Request::Read { origin, .. }) => {
-                self.answer_copy(&site, origin, &request).await
+                let began = self.service.now().time;
+                let response = self.answer_bulk((&site, &link), origin, &request).await;
+                if !(response.as_ref()).is_ok_and(|response| response.len() >= PACED_BYTES_MIN) {
+                    self.service
+                        .sleep(self.service.now().time.since(began))
+                        .await;
+                }
+                response
             }
         };
         link.update(|machine| machine.respond(number, response));
+    }
+
+    async fn answer_bulk(
+        &self,
+        (site, link): (&Site, &SiteLink),
+        origin: &Origin,
+        request: &Request,
+    ) -> Result<Bytes, Refusal> {
+        let sites = self.definitions();
+        let keeps_ring = || link.with_machine(|it| it.peer().is_some_and(|it| it.keeps_ring()));
+        match origin {
+            Origin::Share(share) if sites.is_shared(site, share) && *share == settings_share() => {
+                Box::pin(self.answer_settings(site, request)).await
+            }
+            // What is left out looks empty, so that its part is held and then expires.
+            Origin::Share(share)
+                if site.sharing.is_some() && !sites.is_shared(site, share) && keeps_ring() =>
+            {
+                respond_with(None, request, self.service.write_time_ms().await)
+            }
+            Origin::Share(_) => self.answer_copy(site, origin, request).await,
+            _ => {
+                let response = self.answer_copy(site, origin, request).await;
+                response.inspect(|_| self.note_restore_read(link))
+            }
+        }
     }
 
     async fn answer_copy(
@@ -192,7 +225,7 @@ impl Sites<'_> {
         let sites = self.definitions();
         let buckets = || sites.copy(&site.name, origin.share(), false)?.buckets();
         let share = match origin {
-            Origin::Share(share) => site.shares.contains(share).then(|| share.clone()),
+            Origin::Share(share) => sites.is_shared(site, share).then(|| share.clone()),
             Origin::Copy(_) | Origin::Part { .. } => buckets().map(|[copy, _]| Share::Bucket(copy)),
             Origin::Old(_) => buckets().map(|[_, old]| Share::Bucket(old)),
         };
@@ -227,7 +260,7 @@ impl Sites<'_> {
             collection.objects.pair_state().await == PairState::Mandated(MandateCause::Owner)
         };
         let is_listing = matches!(request, Request::Compare { .. });
-        let (began, was_stale) = (self.service.now().time, is_listing && is_stale().await);
+        let was_stale = is_listing && is_stale().await;
         let now_ms = self.service.write_time_ms().await;
         let response = match (origin, buckets()) {
             (Origin::Old(_), Some([copy, _])) => {
@@ -235,14 +268,6 @@ impl Sites<'_> {
             }
             _ => collection.respond(request, now_ms).await,
         };
-        if !response
-            .as_ref()
-            .is_ok_and(|response| response.len() >= PACED_BYTES_MIN)
-        {
-            self.service
-                .sleep(self.service.now().time.since(began))
-                .await;
-        }
         match is_listing {
             true if was_stale || is_stale().await => {
                 response.map(|it| Comparison::mark_stale(&it, is_public))

@@ -20,12 +20,14 @@ use super::Sites;
 use super::definition::{Route, Site};
 use super::link::SiteLink;
 use crate::machine::link::Link;
-use crate::wire::{Address, Hello, VERSION, VERSION_HISTORY};
+use crate::wire::{Address, Hello, VERSION, VERSION_HISTORY, VERSION_RING, settings_share};
 
 /// Interval at which the progress of copies, and changes of the ring, are sent to a site.
 const HELLO_INTERVAL: Duration = Duration::from_secs(10);
 /// The shortest pause between two looks at the hellos, however often a site sends one.
 const HELLO_PAUSE_MIN: Duration = Duration::from_millis(200);
+/// The same pause for each entry of a long hello, which is sent whole after every pass.
+const HELLO_PAUSE_PER_ENTRY: Duration = Duration::from_millis(20);
 /// A site's boards are stored at most this often, which protects the SD cards.
 const LEARN_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -63,7 +65,7 @@ impl Sites<'_> {
     ) -> Result<Arc<SiteLink>, Failure> {
         let site = self.site(pairing);
         let site = site.ok_or_else(|| Failure::new(Code::NotFound, "the site was removed"))?;
-        let (hello, now) = (self.hello(&site).await?, self.service.now().time);
+        let (hello, now) = (self.hello(&site, None).await?, self.service.now().time);
         let machine = Link::new(now, matches!(site.route, Route::Dialled { .. }), hello);
         let link = Arc::new(SiteLink::new(pairing, from, machine, now));
         if let Some(old) = self.with_pairing(pairing, |state| state.link.replace(link.clone())) {
@@ -96,9 +98,9 @@ impl Sites<'_> {
     /// Sends changed hellos and stores the site's boards. Returns when the pairing has ended.
     pub async fn maintain_site_link(&self, link: &SiteLink) {
         let (mut program, mut news) = (self.service.env().program.clone(), link.news.subscribe());
-        let mut sent = None;
+        let mut sent: Option<Hello> = None;
         while let Some(site) = self.site(link.pairing).filter(Site::is_paired) {
-            if let Ok(hello) = self.hello(&site).await
+            if let Ok(hello) = self.hello(&site, Some(link)).await
                 && sent.replace(hello.clone()).is_none_or(|sent| sent != hello)
             {
                 link.update(|machine| machine.set_hello(hello));
@@ -106,7 +108,13 @@ impl Sites<'_> {
             if let Some(peer) = link.peer() {
                 self.learn(&site, link, peer).await;
             }
-            self.service.sleep(HELLO_PAUSE_MIN).await;
+            // The other side's first hello must be answered at once, however long the lists are.
+            let complete = sent
+                .as_ref()
+                .filter(|it| !it.is_abridged() && link.peer().is_some());
+            let entries = complete.map_or(0, |it| it.shares.len() + it.copies.len());
+            let pause = HELLO_PAUSE_MIN.max(HELLO_PAUSE_PER_ENTRY * entries as u32);
+            self.service.sleep(pause).await;
             let changed = race(program.changed(), wait(&mut news));
             race(changed, self.service.sleep(HELLO_INTERVAL)).await;
         }
@@ -147,16 +155,36 @@ impl Sites<'_> {
         Ok((cluster.id, boards.into_iter().collect()))
     }
 
-    async fn hello(&self, site: &Site) -> Result<Hello, Failure> {
+    /// Returns the hello for a link, or the first one of a new link.
+    async fn hello(&self, site: &Site, link: Option<&SiteLink>) -> Result<Hello, Failure> {
+        if site.sharing.is_some() && link.is_some() {
+            self.refresh_inventory().await;
+        }
         let ((ring, boards), sites) = (self.own_ring().await?, self.definitions());
         let peer = self.current_hello(site);
-        let takes_warnings = peer.is_some_and(|hello| hello.versions.contains(&VERSION_HISTORY));
-        let statuses = &self.tables().statuses;
+        let takes_warnings = peer.is_some_and(|it| it.versions.contains(&VERSION_HISTORY));
+        let kept = sites.kept_rings.get(&site.name);
+        let obstacle = (kept.zip(link))
+            .and_then(|(kept, link)| link.with_machine(|it| kept.obstacle(it.peer()?)));
+        let rate_kib = self.own_rate_kib(site, link);
+        if let Some(link) = link {
+            let is_local = link.is_local();
+            self.with_pairing(site.pairing, |it| {
+                (it.rate_kib, it.is_local) = (Some(rate_kib), is_local)
+            });
+        }
+        let tables = self.tables();
+        let offered = tables
+            .inventory
+            .offered(&sites, site)
+            .into_iter()
+            .map(|(share, _)| share);
+        let offered = offered.filter(|share| !site.shares.contains(share));
         let copies = sites
             .copies_of(&site.name)
             .filter(|copy| !copy.is_restore());
         let copies = copies.map(|copy| {
-            let status = statuses.get(&copy.id).cloned();
+            let status = tables.statuses.get(&copy.id).cloned();
             let mut status: CopyStatus = status.unwrap_or_default();
             let warning = copy
                 .bucket()
@@ -164,21 +192,27 @@ impl Sites<'_> {
             let changed = warning
                 .filter(|_| takes_warnings)
                 .map(|warning| CopyProblem::changed(warning.time_ms));
-            status.problem = status.problem.or(changed);
+            let obstacle = obstacle
+                .clone()
+                .filter(|_| *copy.origin.share() == settings_share());
+            status.problem = obstacle.or(status.problem).or(changed);
             (copy.origin.share().clone(), status)
         });
-        Ok(Hello {
-            versions: vec![VERSION, VERSION_HISTORY],
+        let mut hello = Hello {
+            versions: vec![VERSION, VERSION_HISTORY, VERSION_RING],
             ring,
             boards,
-            shares: site.shares.clone(),
+            shares: site.shares.iter().cloned().chain(offered).collect(),
             carry: site.carry.clone(),
-            rate_kib: site.rate_kib,
+            rate_kib,
             serves: site.serve,
             ticket_key: site.ticket_key,
             copies: copies.collect(),
             council: sites.councils.first().map(|it| it.id),
-        })
+        };
+        drop(tables);
+        hello.fit(link.is_some_and(|link| link.supports(VERSION_RING)));
+        Ok(hello)
     }
 
     pub(crate) fn links(&self) -> Vec<Arc<SiteLink>> {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use roundel_base::id::Id;
 use roundel_base::program::Program;
-use roundel_base::site::{CopyStatus, PORT_OFFSET};
+use roundel_base::site::{CopyStatus, PORT_OFFSET, Share};
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_script::BoxFuture;
@@ -60,10 +60,19 @@ pub(super) struct Tables {
     /// The status of each copy, by its id.
     pub(super) statuses: BTreeMap<u64, CopyStatus>,
     pub(super) memories: BTreeMap<u64, Memory>,
+    pub(super) inventory: Inventory,
     /// The reason why this board cannot listen for sites.
     pub(super) listen_error: Option<String>,
     /// Why the router does not forward each port that it was asked to.
     pub(super) mapping_errors: BTreeMap<u16, Option<String>>,
+}
+
+/// What this ring has, as this board last listed it.
+#[derive(Default)]
+pub(super) struct Inventory {
+    /// The kinds of keys and the buckets, each with the time of its creation if that is known.
+    pub(super) shares: Vec<(Share, u64)>,
+    pub(super) due: Option<Time>,
 }
 
 /// This board's knowledge of the link to one site.
@@ -84,6 +93,12 @@ pub(super) struct Pairing {
     pub(super) error_elsewhere: Option<String>,
     /// The last time at which this board stored the site's boards.
     pub(super) learnt: Option<Time>,
+    /// The last time at which the site read from its copy.
+    pub(super) restore_read: Option<Time>,
+    /// The limit that this ring has last announced, in KiB/s.
+    pub(super) rate_kib: Option<u32>,
+    /// The link stays within one LAN.
+    pub(super) is_local: bool,
     /// Of this ring's copies, and of the site's.
     pub(super) progress: [Progress; 2],
 }
@@ -99,6 +114,9 @@ impl Tables {
             error: None,
             error_elsewhere: None,
             learnt: None,
+            restore_read: None,
+            rate_kib: None,
+            is_local: false,
             progress: Default::default(),
         })
     }

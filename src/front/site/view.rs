@@ -44,6 +44,10 @@ struct LinkReport {
     seen_ago: Option<Duration>,
     hello: Option<Hello>,
     error: Option<String>,
+    #[serde(default)]
+    rate_kib: Option<u32>,
+    #[serde(default)]
+    is_local: bool,
 }
 
 impl Sites<'_> {
@@ -58,6 +62,8 @@ impl Sites<'_> {
                 ..hello
             }),
             error: state.error.clone(),
+            rate_kib: state.rate_kib,
+            is_local: state.is_local,
         });
         BoardReport {
             id: self.service.env().id,
@@ -94,6 +100,9 @@ impl Sites<'_> {
         others.retain(|id| *id != me && !sites.sites.is_empty());
         let reports = join_all(others.into_iter().map(|id| self.ask_for_report(id))).await;
         let reports: Vec<BoardReport> = reports.into_iter().flatten().collect();
+        if !sites.kept_rings.is_empty() || sites.sites.values().any(|it| it.sharing.is_some()) {
+            self.refresh_inventory().await;
+        }
         for copy in &sites.copies {
             if !self.tables().statuses.contains_key(&copy.id)
                 && let Some([bucket, _]) = copy.buckets()
@@ -248,6 +257,7 @@ impl Tables {
         }
         if let Some((_, link)) = holder {
             pairing.hello = link.hello.clone();
+            (pairing.rate_kib, pairing.is_local) = (link.rate_kib, link.is_local);
             pairing.open_link().inspect(|own| own.close());
         } else if own_age.is_some() {
             return;

@@ -11,11 +11,13 @@ use tokio::time::timeout;
 use super::client::Client;
 use super::{DeviceError, TIME_MAX, upnp};
 use crate::discovery::search::Until;
-use roundel_base::site::CARRIER_NAT;
+use roundel_base::site::{CARRIER_NAT, NO_PUBLIC_ADDRESS};
 use roundel_wire::device::url::Url;
 
 /// The errors of routers whose mappings cannot expire: the specified one, and *Invalid Args*.
 const ONLY_PERMANENT_LEASES: [u16; 2] = [725, 402];
+/// The error *Action Failed*.
+const ACTION_FAILED: u16 = 501;
 /// The connections of one kind that are asked. Routers list one for each uplink.
 const CONNECTIONS_MAX: usize = 4;
 
@@ -27,6 +29,7 @@ pub struct Router {
     service: (&'static str, usize),
     /// This board's address, as the router sees it.
     pub client: String,
+    is_inner: bool,
 }
 
 /// A forwarded port.
@@ -51,9 +54,9 @@ impl Router {
         .await
     }
 
-    /// Returns the first connection that has an address on the internet.
+    /// Returns the first connection with a public address, or else one with a private address.
     async fn choose(descriptions: Vec<Url>, client: String) -> Result<Self, String> {
-        let mut reason = "it does not answer to UPnP";
+        let (mut reason, mut inner) = ("it does not answer to UPnP", None);
         for url in descriptions {
             for position in 0..2 * CONNECTIONS_MAX {
                 let service = (
@@ -64,10 +67,13 @@ impl Router {
                     url: url.clone(),
                     service,
                     client: client.clone(),
+                    is_inner: false,
                 };
                 let reply = match router.call("GetExternalIPAddress", &[]).await {
                     Ok(reply) => reply,
                     Err(DeviceError::Unreachable(_)) => break,
+                    // Some routers refuse to tell a private address.
+                    Err(DeviceError::Fault(ACTION_FAILED, _)) => BTreeMap::new(),
                     Err(_) => continue,
                 };
                 let outside = reply
@@ -76,13 +82,30 @@ impl Router {
                 match outside.unwrap_or(Ipv4Addr::UNSPECIFIED).octets() {
                     // RFC 6598, and DS-Lite (RFC 6333).
                     [100, 64..128, ..] | [192, 0, 0, 0..8] => reason = CARRIER_NAT,
-                    [1..=255, ..] => return Ok(router),
-                    _ if reason == CARRIER_NAT => {}
-                    _ => reason = "it has no address on the internet",
+                    [0 | 10, ..] | [172, 16..32, ..] | [192, 168, ..] | [169, 254, ..] => {
+                        reason = if reason == CARRIER_NAT {
+                            reason
+                        } else {
+                            NO_PUBLIC_ADDRESS
+                        };
+                        if outside.is_some_and(|it: Ipv4Addr| it.is_private()) {
+                            inner.get_or_insert(Router {
+                                is_inner: true,
+                                ..router
+                            });
+                        }
+                    }
+                    _ => return Ok(router),
                 }
             }
         }
-        Err(reason.into())
+        inner.ok_or_else(|| reason.into())
+    }
+
+    /// Returns whether it is behind another router. Its mappings then work only if that one
+    /// forwards the port too.
+    pub fn is_inner(&self) -> bool {
+        self.is_inner
     }
 
     /// Returns the mapping of an outside port, if it has one.
@@ -240,5 +263,7 @@ mod tests {
         let router = find("203.0.113.9").await.unwrap();
         assert_eq!(router.add(38_480, 38_480, "roundel", 120).await, Ok(()));
         assert_eq!(find("100.72.0.9").await.err().as_deref(), Some(CARRIER_NAT));
+        assert_eq!(find("").await.err().as_deref(), Some(NO_PUBLIC_ADDRESS));
+        assert!(!router.is_inner() && find("192.168.0.2").await.unwrap().is_inner());
     }
 }

@@ -14,6 +14,8 @@ pub(super) struct Evidence {
     pub(super) report: Option<JobReport>,
     /// Identifies the restic repository by its `config`, which is written only once.
     pub(super) repository: Option<String>,
+    /// The `config` was written after the report, so no job has opened it yet.
+    pub(super) is_config_newer: bool,
     /// It has a snapshot of restic, or else any file of another program.
     pub(super) is_filled: bool,
 }
@@ -22,9 +24,12 @@ impl Backups<'_> {
     /// Returns `None` unless the bucket exists and is a backup.
     pub(super) async fn read(&self, bucket: &BucketName) -> Result<Option<Evidence>, ObjectError> {
         let (report, config) = (
-            self.report(bucket).await?,
+            self.file(bucket, JOB_REPORT).await?,
             self.file(bucket, "config").await?,
         );
+        let written_ms = |file: &Option<Object>| file.as_ref().map(|it| it.time_ms);
+        let is_config_newer = written_ms(&config) > written_ms(&report);
+        let report = report.and_then(parse_report);
         let is_restic = config.is_some() && {
             let key = self.first_below(bucket, "keys/").await?.unwrap_or_default();
             key.len() == HASH_CHARS && key.bytes().all(|it| it.is_ascii_hexdigit())
@@ -48,16 +53,13 @@ impl Backups<'_> {
             is_filled: self.first_below(bucket, folder).await?.is_some(),
             report,
             repository,
+            is_config_newer,
         }))
     }
 
     /// Returns the report of the bucket's job.
     pub(crate) async fn report(&self, name: &BucketName) -> Result<Option<JobReport>, ObjectError> {
-        let content = self.file(name, JOB_REPORT).await?.map(|it| it.content);
-        Ok(match content {
-            Some(Content::Inline(report)) => JobReport::parse(&report),
-            _ => None,
-        })
+        Ok(self.file(name, JOB_REPORT).await?.and_then(parse_report))
     }
 
     /// Returns the name of the first file in a folder.
@@ -86,5 +88,12 @@ impl Backups<'_> {
             Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => Ok(None),
             found => found.map(Some),
         }
+    }
+}
+
+fn parse_report(file: Object) -> Option<JobReport> {
+    match file.content {
+        Content::Inline(report) => JobReport::parse(&report),
+        _ => None,
     }
 }

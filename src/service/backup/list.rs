@@ -14,6 +14,7 @@ use super::record::Record;
 use super::{Backups, JobReport};
 use crate::Failure;
 use crate::file::Total;
+use crate::front::site::OffSite;
 use crate::health::problem::JobFault;
 use crate::program::StoredS3Key;
 
@@ -72,6 +73,9 @@ pub(super) struct Row {
     bytes: Option<u64>,
     every_s: Option<u64>,
     needs_sheet: bool,
+    /// The owner has a sheet, which does not name the right sites.
+    sheet_outdated: bool,
+    off_site: Vec<OffSite>,
     keys: Vec<KeyRow>,
     job: Option<JobReport>,
 }
@@ -117,7 +121,11 @@ impl Backups<'_> {
             (Some(it), _) => (Kind::Job, (it.good_ms, it.files, it.bytes)),
             (None, Some(_)) => {
                 let (time_ms, _, bytes) = self.sum(bucket).await?;
-                (Kind::Restic, (time_ms, None, bytes))
+                match record.has_job {
+                    // The last write may be damage, or its undo.
+                    true => (Kind::Job, (None, None, bytes)),
+                    false => (Kind::Restic, (time_ms, None, bytes)),
+                }
             }
             (None, None) if record.has_job => (Kind::Job, (None, None, None)),
             (None, None) => (Kind::Files, self.sum(bucket).await?),
@@ -137,15 +145,20 @@ impl Backups<'_> {
             _ if notifier.is_overdue(bucket) => State::Overdue,
             _ if !evidence.is_filled => State::Waiting,
             Kind::Restic => State::Unverified,
+            Kind::Job if evidence.report.is_none() => State::Unverified,
             Kind::Job | Kind::Files => State::Good,
         };
         let is_active = !matches!(state, State::Copy | State::Retired);
+        let (off_site, lacks_sheet) = (self.off_site(bucket), record.lacks_sheet(&decision));
+        let sheet_outdated = is_active && !lacks_sheet && decision.is_sheet_outdated(&off_site);
         Ok(Row {
             bucket: bucket.to_string(),
             label: label(state, kind, fault.as_ref(), site.as_deref()),
             computer: evidence.report.as_ref().and_then(|it| it.computer.clone()),
             every_s: notifier.expected_s(bucket),
-            needs_sheet: is_active && record.lacks_sheet(&decision),
+            needs_sheet: (is_active && lacks_sheet) || sheet_outdated,
+            sheet_outdated,
+            off_site,
             keys,
             job: evidence.report,
             kind,

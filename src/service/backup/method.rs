@@ -44,6 +44,7 @@ impl Backups<'_> {
         let reason = "this backup has no password yet; paste its block on the computer first";
         let decision = Decision {
             sheet: Some(evidence.repository.ok_or_else(|| Failure::params(reason))?),
+            sites: (self.off_site(&bucket).into_iter().map(|it| it.site)).collect(),
             ..self.decision(&bucket)
         };
         let settings = self.service.settings();

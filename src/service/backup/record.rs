@@ -13,6 +13,7 @@ use roundel_base::sync::lock;
 
 use super::Backups;
 use super::evidence::Evidence;
+use crate::front::site::{OffSite, OffSiteState};
 use crate::health::Report;
 use crate::health::problem::{Backup, JobFault};
 use crate::program::StoredS3Key;
@@ -33,7 +34,7 @@ pub(super) struct Record {
     /// A job has reported in the bucket.
     pub(super) has_job: bool,
     pub(super) fault: Option<JobFault>,
-    /// As in [`Evidence`], if a job has generated its password.
+    /// As in [`Evidence`] at the last report of a job, which has generated its password.
     pub(super) repository: Option<String>,
 }
 
@@ -47,6 +48,9 @@ pub(super) struct Decision {
     pub(super) is_retired: bool,
     /// The repository whose recovery sheet the owner has.
     pub(super) sheet: Option<String>,
+    /// The sites that this sheet names.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) sites: BTreeSet<String>,
 }
 
 impl Setting for Decision {
@@ -56,6 +60,17 @@ impl Setting for Decision {
 impl Record {
     pub(super) fn lacks_sheet(&self, decision: &Decision) -> bool {
         self.repository.is_some() && self.repository != decision.sheet
+    }
+}
+
+impl Decision {
+    /// Returns whether the owner's sheet lacks a site that has a copy, or names one that gets none.
+    pub(super) fn is_sheet_outdated(&self, off_site: &[OffSite]) -> bool {
+        let is_new = |it: &OffSite| {
+            matches!(it.state, OffSiteState::Copied { .. }) && !self.sites.contains(&it.site)
+        };
+        let has_ended = |site: &String| off_site.iter().all(|it| it.site != *site);
+        self.sheet.is_some() && (off_site.iter().any(is_new) || self.sites.iter().any(has_ended))
     }
 }
 
@@ -84,6 +99,11 @@ impl Backups<'_> {
         Decision::get(&self.service.env().program.borrow(), bucket.as_str()).unwrap_or_default()
     }
 
+    pub(super) fn off_site(&self, bucket: &BucketName) -> Vec<OffSite> {
+        let links = self.service.site_links();
+        links.map(|it| it.off_site(bucket)).unwrap_or_default()
+    }
+
     /// Returns whether the ring has a record of a backup in this bucket.
     pub(crate) fn has_record(&self, bucket: &str) -> bool {
         self.service.settings().has::<Record>(bucket)
@@ -93,10 +113,17 @@ impl Backups<'_> {
     pub(super) fn current_record(&self, bucket: &BucketName, evidence: &Evidence) -> Record {
         let (report, old) = (evidence.report.as_ref(), self.record(bucket));
         let old_keys = || old.iter().flat_map(|it| it.keys.clone()).collect();
-        let had_job = old.as_ref().is_some_and(|it| it.has_job);
-        let has_job = report.is_some() || (had_job && evidence.repository.is_none());
+        let has_job = report.is_some() || old.as_ref().is_some_and(|it| it.has_job);
+        let known = old.as_ref().and_then(|it| it.repository.clone());
+        let repository = match report {
+            Some(_) if known.is_none() || !evidence.is_config_newer => {
+                evidence.repository.clone().or(known)
+            }
+            _ => known,
+        };
         let was_good = report.map_or(has_job, |it| it.good_ms.is_some());
         let is_emptied = was_good && !(evidence.is_filled && evidence.repository.is_some());
+        let is_overwritten = repository.is_some() && repository != evidence.repository;
         let fault = report.and_then(|it| it.fault.clone());
         Record {
             bucket: bucket.to_string(),
@@ -105,8 +132,8 @@ impl Backups<'_> {
                 None => self.writers(bucket, old_keys()),
             },
             has_job,
-            fault: fault.or(is_emptied.then_some(JobFault::Damaged)),
-            repository: report.and(evidence.repository.clone()),
+            fault: fault.or((is_emptied || is_overwritten).then_some(JobFault::Damaged)),
+            repository,
         }
     }
 
@@ -167,8 +194,13 @@ impl Backups<'_> {
                 bucket: bucket(),
                 fault,
             }));
+            let off_site = self.off_site(&name);
             if record.lacks_sheet(&decision) {
                 report.add(Backup::SheetMissing { bucket: bucket() });
+            } else if decision.is_sheet_outdated(&off_site) {
+                report.add(Backup::SheetOutdated { bucket: bucket() });
+            } else if off_site.iter().any(|it| it.state == OffSiteState::Unknown) {
+                report.undecided.push(format!("outdated sheet {name}$"));
             }
         }
     }

@@ -96,7 +96,7 @@ pub async fn run(service: Service) {
 impl Backups<'_> {
     /// Has a bucket read after a change that may make it a backup, or alter its record.
     pub(crate) fn note_change(&self, name: &ObjectName) {
-        if name.key() == JOB_REPORT || name.key().starts_with("snapshots/") {
+        if [JOB_REPORT, "config"].contains(&name.key()) || name.key().starts_with("snapshots/") {
             self.read_again(name.bucket());
         }
     }

@@ -30,6 +30,16 @@ pub trait SiteLinks: Send + Sync {
     /// Returns the site of which a bucket holds a copy.
     fn copied_site(&self, bucket: &BucketName) -> Option<SiteName>;
 
+    /// Returns the sites with which a bucket is shared.
+    fn off_site(&self, _bucket: &BucketName) -> Vec<OffSite> {
+        Vec::new()
+    }
+
+    /// Returns the ids of the sites' rings. One that is still on this LAN is meant to be separate.
+    fn rings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the ZRE groups whose shouts are carried to any site.
     fn carried_groups(&self) -> BTreeSet<String>;
 
@@ -59,6 +69,31 @@ pub trait SiteLinks: Send + Sync {
 
     /// Sends a frame, if this board has a link for the pairing.
     fn send_frame(&self, pairing: Id, frame: Bytes);
+}
+
+/// A site with which a bucket is shared.
+#[derive(Clone, Debug, Serialize)]
+pub struct OffSite {
+    /// The site's name.
+    pub site: String,
+    /// Its copy of the bucket.
+    #[serde(flatten)]
+    pub state: OffSiteState,
+}
+
+/// What is known of a site's copy of a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum OffSiteState {
+    /// It has been complete.
+    Copied {
+        /// The last such time, in milliseconds since 1970.
+        whole_ms: u64,
+    },
+    /// There is none, or it has never been complete.
+    Lacking,
+    /// The site has not been linked since this ring started.
+    Unknown,
 }
 
 /// A ring with which this one is paired.

@@ -234,7 +234,7 @@ impl Alert {
             AlertKind::BackupOverdue => "A backup is overdue",
             AlertKind::BackupFailed => "A backup has a problem",
             AlertKind::BackupStopped => "A backup has stopped",
-            AlertKind::SheetMissing => "A backup has no recovery sheet",
+            AlertKind::SheetMissing => "A backup needs a new recovery sheet",
             AlertKind::KeyRefused => "A program that has an S3 key is refused",
             AlertKind::Site => "The copy of a bucket at another site has a problem",
             AlertKind::TargetFails => "Notifications fail",

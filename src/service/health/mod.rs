@@ -197,7 +197,9 @@ impl<'a> Health<'a> {
         outage::add_stoppage(&mut report);
         report.add_all(self.system_problems(&report.overview, &report.status));
         let visitors = self.state().visitors.clone();
-        visitors.add_problems(&mut report, &service.settings().separate_rings());
+        let mut separate = service.settings().separate_rings();
+        separate.extend(service.site_links().iter().flat_map(|it| it.rings()));
+        visitors.add_problems(&mut report, &separate);
         let uptime = report.overview.uptime;
         outage::add_board_problems(&mut report, &|member| self.offline_since(member, uptime));
         outage::add_awaited(&mut report);

@@ -34,6 +34,8 @@ pub struct Report {
     pub(super) room: Space,
     /// Another ring is on the LAN, as the owner means it to be.
     pub(super) is_kept_apart: bool,
+    /// The ring holds nothing but the copies of other rings, so one board is enough.
+    pub has_only_copies: bool,
 }
 
 /// A problem that no other hides.
@@ -58,6 +60,7 @@ impl Report {
             status,
             room: Space::default(),
             is_kept_apart: false,
+            has_only_copies: false,
         }
     }
 
@@ -155,6 +158,7 @@ impl Report {
         match self.overview.health.risk {
             _ if !self.entries.is_empty() => None,
             None if !self.room.lacks_replicas => None,
+            Some(Risk::OnlyHolder) if self.has_only_copies => None,
             Some(Risk::OnlyHolder | Risk::NoRing) => Some(
                 "This board is alone, so nothing is replicated. Plug a second board into the same \
                  network.",

@@ -27,7 +27,8 @@ pub(super) const METHODS: &[Method] = &[
         "get_backups",
         &[],
         "{backups: [{bucket, kind, state, label, fault, computer, site, good_ms, files, bytes, \
-         every_s, needs_sheet, keys: [{access_key, name, scope, in_use, exposed}], job}]}",
+         every_s, needs_sheet, sheet_outdated, off_site, \
+         keys: [{access_key, name, scope, in_use, exposed}], job}]}",
         "Lists the backups, each with its state, its last good run, its size and its keys.",
     ),
     method(

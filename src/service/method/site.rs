@@ -23,7 +23,10 @@ pub enum SiteMethod {
 
 const NAME: Param = Param::required("name", "a site's name");
 const SITE: Param = Param::required("site", "a site's name");
-const SHARE: Param = Param::required("share", "a bucket's name, or keys:PREFIX");
+const SHARE: Param = Param::required(
+    "share",
+    "* for the whole ring, a bucket's name, or keys:PREFIX",
+);
 
 const fn method(
     name: &'static str,
@@ -54,8 +57,9 @@ pub(super) const METHODS: &[Method] = &[
             "local",
             "reserved for requests between boards",
         )],
-        "{port, restricted, sites: [{name, paired, linked, last_seen_ago_s, allow, shares, copies, \
-         remote_copies, problem, …}]}",
+        "{port, restricted, sites: [{name, paired, linked, last_seen_ago_s, allow, shares_ring, \
+         ring_copy, remote_ring_copy, ring_restore, shares, copies, remote_copies, problem, …}], \
+         only_at_home?}",
         "Lists the sites, their links and their copies. The details need the scope write.",
     ),
     method(
@@ -72,6 +76,10 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional(
                 "map_port",
                 "true: ask the router by UPnP to forward the port",
+            ),
+            Param::optional(
+                "nearby",
+                "true: the other ring is on this LAN now, and moves later",
             ),
         ],
         "{name, invitation, expires_s}",
@@ -93,15 +101,25 @@ pub(super) const METHODS: &[Method] = &[
         &[
             NAME,
             Param::optional("allow", "\"none\", \"read\", \"write\" or \"admin\""),
-            Param::optional("share", "a bucket or keys:PREFIX that the site may copy"),
+            Param::optional(
+                "share",
+                "* for the whole ring, a bucket or keys:PREFIX that the site may copy",
+            ),
             Param::optional("unshare", "a share to withdraw"),
-            Param::optional("rate_kib", "the limit on copies in KiB/s"),
+            Param::optional(
+                "rate_kib",
+                "the limit on copies in KiB/s; 0 for the default",
+            ),
             Param::optional("reach", "the site's address, or a list of up to 4"),
             Param::optional("serve", "true to act as the site's server"),
             Param::optional("carry", "a list of ZRE groups whose shouts cross the link"),
             Param::optional(
                 "map_port",
                 "true: ask the router by UPnP to forward the port",
+            ),
+            Param::optional(
+                "leave_out",
+                "a list of the buckets that * lacks; keys: for keys and scripts",
             ),
         ],
         "{name}",
@@ -139,7 +157,7 @@ pub(super) const METHODS: &[Method] = &[
             ),
         ],
         "{site, share, bucket}",
-        "Keeps a copy of a site's share, or changes one.",
+        "Keeps a copy of a site's ring or share, or changes one.",
     ),
     method(
         "restore_copy",
@@ -156,8 +174,12 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("prefix", "text that the keys begin with"),
             Param::optional("as_of", "a time: the last complete copy before it"),
             super::file::PARTIAL,
+            Param::optional(
+                "before_change",
+                "for * during a hold: true for the state before the change, false for the latest",
+            ),
         ],
         "{site, share, bucket}",
-        "Begins to fetch the copy that a site keeps of this ring's share.",
+        "Begins to fetch the copy that a site keeps of this ring or its share.",
     ),
 ];

@@ -241,3 +241,44 @@ fn thirty_restic_backups_with_pruning_cause_no_hold() {
     }
     aunt.shell("restic -r s3:$S3/home.backup check --read-data --no-lock");
 }
+
+/// The second ring stands for the provider.
+#[test]
+fn recipe_copies_a_backup_to_a_rented_bucket_and_keeps_what_is_removed() {
+    let manual = include_str!("../../../docs/sites.md");
+    let recipe = manual
+        .split("```sh\n")
+        .nth(1)
+        .unwrap()
+        .split("```")
+        .next()
+        .unwrap();
+    let internet = Internet::new(ROUNDEL, "site-rented");
+    let labs = ["site-rented-home", "site-rented-far"].map(|test| Home::lab(test, 1));
+    let home = Home::start(&internet, &labs[0], "home", 1);
+    let provider = Home::start(&internet, &labs[1], "provider", 2);
+    let std::net::SocketAddr::V4(board) = provider.nodes[0].endpoint() else {
+        panic!("the lab prefers IPv4");
+    };
+    provider.router.forward(board);
+    let (key, url) = (
+        provider.call("make_s3_key", json!(["write"])),
+        format!("http://{}:{}", provider.router.address(), board.port()),
+    );
+    let (access, secret) = (&key["access_key"], &key["secret_key"]);
+    home.shell(&format!(
+        "rclone config create rented s3 provider=Other endpoint={url} access_key_id={access} \
+             secret_access_key={secret}
+         mkdir papers; head -c 300000 /dev/urandom >papers/scan; echo one >papers/list
+         export RESTIC_REPOSITORY=s3:$S3/laptop
+         restic init; restic backup papers
+         {recipe}
+         echo two >papers/list; restic backup papers; restic forget --keep-last 1 --prune
+         {recipe}
+         rclone lsf -R rented:my-backups/removed | grep 'laptop/snapshots/.'
+         export AWS_ACCESS_KEY_ID={access} AWS_SECRET_ACCESS_KEY={secret}
+         export RESTIC_REPOSITORY=s3:{url}/my-backups/laptop
+         restic --no-cache check --read-data; restic --no-cache restore latest --target restored
+         diff -r papers restored/papers"
+    ));
+}

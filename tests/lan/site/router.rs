@@ -22,13 +22,11 @@ const CHAINS: &str = "table inet filter {
     chain prerouting { type nat hook prerouting priority -100; jump prerouting_miniupnpd; }
 }\n";
 
-fn start_upnp(lab: &Lab, home: &Home, secure_mode: &str) -> Process {
+fn start_upnp(lab: &Lab, home: &Home, options: &str) -> Process {
     home.router.nft(CHAINS.to_owned());
     let [settings, pid] = ["upnp.conf", "upnp.pid"].map(|it| lab.directory().join(it));
-    // It refuses to work with an address for documentation, and only reports this one.
     let text = format!(
-        "ext_ifname=wan\next_ip=192.0.32.1\nlistening_ip=eth0\nsecure_mode={secure_mode}\n\
-         uuid=00000000-0000-4000-8000-000000000001\n"
+        "ext_ifname=wan\nlistening_ip=eth0\nuuid=00000000-0000-4000-8000-000000000001\n{options}"
     );
     fs::write(&settings, text).unwrap();
     let mut command = bound_command(MINIUPNPD);
@@ -46,7 +44,12 @@ fn move_mapping(secure_mode: &str) {
     );
     let mut home = Home::start(&internet, &lab, "home", 1);
     let aunt = Home::start(&internet, &aunt_lab, "aunt", 2);
-    let upnp = start_upnp(&lab, &home, secure_mode);
+    // It refuses to work with an address for documentation, and only reports this one.
+    let upnp = start_upnp(
+        &lab,
+        &home,
+        &format!("ext_ip=192.0.32.1\nsecure_mode={secure_mode}\n"),
+    );
     let router = lab.board(home.router.index());
     let wait_for_mapping = |is_wanted: bool| {
         until("the router's rules", || {
@@ -88,6 +91,31 @@ fn port_is_mapped_on_request_and_moves_when_its_board_dies() {
 #[ignore = "waits for a lease to end: ./tests/run --long"]
 fn mapping_moves_although_the_router_lets_nobody_else_remove_it() {
     move_mapping("yes");
+}
+
+/// miniupnpd hides an outside address that is not public.
+#[test]
+fn router_without_a_public_address_gets_advice_that_can_work() {
+    let (internet, lab) = (
+        Internet::new(ROUNDEL, "site-nat"),
+        Home::lab("site-nat-home", 1),
+    );
+    let home = Home::start(&internet, &lab, "home", 1);
+    lab.board(home.router.index())
+        .ip("addr flush dev wan\naddr add 192.168.0.2/24 dev wan\n");
+    let _upnp = start_upnp(&lab, &home, "");
+    home.call(
+        "invite_site",
+        json!({"name": "aunt", "reach": "home.example.net", "map_port": true}),
+    );
+    let site = home.wait_for_site("aunt", |it| {
+        it["problem"].to_string().contains("no public IPv4")
+    });
+    let advice = site["problem"].as_str().unwrap();
+    assert!(
+        advice.contains("Let the other side invite") && !advice.contains("UPnP"),
+        "{advice}"
+    );
 }
 
 #[test]

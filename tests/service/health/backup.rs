@@ -175,6 +175,9 @@ fn sheet_counts_only_for_its_repository_and_lost_snapshots_are_damage() {
         assert_eq!(rpc(0, "confirm_sheet", &json!([PRIVATE])).await, None);
         set_up().await;
         put("config", "another password").await;
+        // Until a job has opened it, that is an overwritten backup and no new one.
+        assert_state("failed", &["backup_failed"]).await;
+        put("roundel-report.txt", "state=good\ngood_s=1\nfiles=88").await;
         insist(
             0,
             "remove_object",

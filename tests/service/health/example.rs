@@ -199,6 +199,7 @@ fn home() -> Vec<Problem> {
     let backups = [
         Backup::Stopped { bucket: "laptop".into() },
         Backup::SheetMissing { bucket: "laptop".into() },
+        Backup::SheetOutdated { bucket: "laptop".into() },
         overdue(), failed(JobFault::FolderMissing { path: "/home/anna/Dr. Müller".into() }),
         failed(JobFault::FilesUnreadable { count: 2 }), failed(JobFault::Shrunk),
         failed(JobFault::Unscheduled), failed(JobFault::Damaged), failed(JobFault::Failed),
@@ -247,6 +248,7 @@ fn front_ends() -> Vec<Problem> {
             1_798_000_000_000),
         copy(CopyName::Remote(share()), Some(CopyProblem::LimitReached), false),
         copy(CopyName::Kept("4e5f".into()), Some(CopyProblem::Held(412)), true),
+        copy(CopyName::Remote(share()), Some(CopyProblem::OtherRing), false),
         copy(CopyName::Restore("4e5f".into()), None, false),
     ];
     let aunt = || "aunt".to_owned();

@@ -3,16 +3,20 @@
 //! A key travels as one object. Its name is the whole key, and its content is the value as a get
 //! returns it. The content type tells JSON from bytes, and a merged value also has its type.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use md5::{Digest, Md5};
 
-use roundel_base::call::{Call, CallError, Consistency, PageRequest, Reply};
+use roundel_base::call::{
+    Call, CallError, Consistency, PageRequest, Reply, StrongCall, StrongReply,
+};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::merge::{self, Kind, Mutation};
 use roundel_base::object::{BucketName, KEY_BYTES_MAX, ObjectName, metadata_bytes};
 use roundel_base::site::Share;
-use roundel_base::strong::is_strong;
+use roundel_base::strong::{PREFIX as STRONG_PREFIX, is_strong};
 use roundel_base::version::{Stamp, Version};
 use roundel_proto::object::history::Selector;
 use roundel_proto::object::{
@@ -22,7 +26,8 @@ use roundel_wire::jsonrpc::Json;
 
 use super::complete::pass_before;
 use crate::wire::{
-    Chunk, Comparison, Description, HEADS_BYTES_MAX, HEADS_MAX, Head, Refusal, Request, reason,
+    Chunk, Comparison, Description, HEADS_BYTES_MAX, HEADS_MAX, Head, Refusal, Request,
+    STRONG_KEYS, reason,
 };
 
 const CONTENT_TYPE: &str = "content-type";
@@ -65,6 +70,7 @@ impl<R: Ring> Collection<'_, R> {
         loop {
             let (page, next) = match self.share {
                 Share::Bucket(bucket) => self.list_bucket(bucket, after, time).await?,
+                Share::Keys(prefix) if prefix == STRONG_KEYS => self.list_strong(after).await?,
                 Share::Keys(prefix) => self.list_keys(prefix, after).await?,
             };
             heads.extend(page.into_iter().take_while(|head| !is_beyond(&head.key)));
@@ -114,15 +120,34 @@ impl<R: Ring> Collection<'_, R> {
         let ordinary = items.into_iter().filter(|item| !is_strong(&item.key));
         let heads = ordinary.filter_map(|item| {
             let description = describe_value(item.record.value.as_ref()?, item.record.version);
-            Some(Head {
-                key: item.key.as_str().to_owned(),
-                size: description.size,
-                metadata_bytes: metadata_bytes(&description.metadata) as u16,
-                etag: description.etag,
-                time_ms: description.time_ms,
-            })
+            Some(described_head(item.key.as_str(), description))
         });
         Ok((heads.collect(), next.map(|key| key.as_str().to_owned())))
+    }
+
+    /// Lists the strong keys. One with a lease ends with its holder, so it is left out.
+    async fn list_strong(
+        &self,
+        after: Option<String>,
+    ) -> Result<(Vec<Head>, Option<String>), ObjectError> {
+        let call = Call::Strong(StrongCall::Watch {
+            prefix: STRONG_PREFIX.to_owned(),
+            since: None,
+            after: after.and_then(|after| Key::new(&after).ok()),
+            wait: Duration::ZERO,
+        });
+        let Reply::Strong(StrongReply::Seen(page)) = self.objects.ring().call(call).await? else {
+            return Err(unexpected_reply());
+        };
+        let free = (page.items.iter()).filter(|(key, ..)| !page.leased.contains_key(key));
+        let heads = free.filter_map(|(key, value, _)| {
+            Some(described_head(
+                key.as_str(),
+                describe(value.as_ref()?, None, 0),
+            ))
+        });
+        let next = page.next.as_ref().map(|key| key.as_str().to_owned());
+        Ok((heads.collect(), next))
     }
 
     /// Answers a comparison or a read. The caller has checked that the site may read the
@@ -250,6 +275,49 @@ impl<R: Ring> Collection<'_, R> {
     }
 }
 
+/// Like [`Collection::respond`], for a collection of one file with its name, or of none.
+pub(crate) fn respond_with(
+    file: Option<(&str, Value)>,
+    request: &Request,
+    now_ms: u64,
+) -> Result<Bytes, Refusal> {
+    let file = file.map(|(name, value)| (name, describe(&value, None, now_ms), value));
+    match request {
+        Request::Call { .. } => Err(Refusal::NotShared),
+        Request::Compare {
+            after,
+            until,
+            digest,
+            ..
+        } => {
+            let head = file.map(|(name, description, _)| described_head(name, description));
+            let head = head.filter(|head| {
+                after.as_ref().is_none_or(|after| head.key > *after)
+                    && until.as_ref().is_none_or(|until| head.key <= *until)
+            });
+            Ok(compare(Vec::from_iter(head), false, *digest, now_ms).encode())
+        }
+        Request::Read {
+            key,
+            etag,
+            offset,
+            length,
+            ..
+        } => {
+            let (_, description, value) = file.filter(|it| it.0 == key).ok_or(Refusal::Removed)?;
+            let wanted = Wanted {
+                etag: etag.as_deref(),
+                offset: *offset,
+                length: u64::from(*length),
+            };
+            let range = wanted.range(&description)?;
+            let bytes = (value.bytes()).slice(range.start as usize..range.end as usize);
+            let description = (*offset == 0).then_some(description);
+            Ok(Chunk { description, bytes }.encode())
+        }
+    }
+}
+
 /// Returns the key after which the keys with a prefix begin, and the one with which they end.
 #[doc(hidden)]
 pub fn bounds(prefix: &str) -> [Option<String>; 2] {
@@ -313,23 +381,41 @@ pub(super) fn head_of(entry: Entry) -> Head {
     }
 }
 
-/// Returns the ordinary key with this name, if it has the prefix.
+fn described_head(key: &str, description: Description) -> Head {
+    Head {
+        key: key.to_owned(),
+        size: description.size,
+        metadata_bytes: metadata_bytes(&description.metadata) as u16,
+        etag: description.etag,
+        time_ms: description.time_ms,
+    }
+}
+
+/// Returns the key with this name, if it belongs to the share with this prefix.
 fn key_below(prefix: &str, name: &str) -> Option<Key> {
     let key = Key::new(name).ok()?;
-    (name.starts_with(prefix) && !is_strong(&key)).then_some(key)
+    match prefix == STRONG_KEYS {
+        true => is_strong(&key),
+        false => name.starts_with(prefix) && !is_strong(&key),
+    }
+    .then_some(key)
 }
 
 fn describe_value(value: &Value, version: Version) -> Description {
+    describe(value, merge::kind_of(&version), version.stamp.wall_ms())
+}
+
+fn describe(value: &Value, kind: Option<Kind>, time_ms: u64) -> Description {
     let content_type = match value {
         Value::Json(_) => JSON,
         Value::Binary(_) => BINARY,
     };
-    let kind = merge::kind_of(&version).map(|kind| (MERGED_TYPE, kind.as_str()));
+    let kind = kind.map(|kind| (MERGED_TYPE, kind.as_str()));
     let fields = [(CONTENT_TYPE, content_type)].into_iter().chain(kind);
     Description {
         size: value.bytes().len() as u64,
         etag: md5_etag(value.bytes()),
-        time_ms: version.stamp.wall_ms(),
+        time_ms,
         metadata: (fields.map(|(name, value)| (name.to_owned(), value.to_owned()))).collect(),
         checksum: None,
         parts: Vec::new(),

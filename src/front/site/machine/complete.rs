@@ -10,7 +10,7 @@ use roundel_base::version::Stamp;
 use roundel_proto::object::history::{COPY_HORIZON_STEP_MS, HistoryError};
 use roundel_proto::object::{ObjectError, Objects, Ring};
 
-use crate::wire::Refusal;
+use crate::wire::{BEFORE_HOLD_MS, Refusal};
 
 /// Beyond this number of complete passes, every second one of the older half is forgotten.
 const STAMPS_MAX: usize = 2_048;
@@ -38,6 +38,38 @@ impl CompletePasses {
     }
 }
 
+/// The state of a copy before the change that caused its last hold.
+#[derive(Serialize, Deserialize)]
+struct BeforeHold(Stamp);
+
+impl Stored for BeforeHold {}
+
+impl BeforeHold {
+    fn key(bucket: &BucketName) -> Key {
+        Key::own(&format!("rs{bucket}/before")).expect("a bucket's name is short")
+    }
+}
+
+/// Records the state to go back to, as a hold begins and before its pass writes. `alarm_ms` is the
+/// last time before the change.
+pub(super) async fn record_hold<R: Ring>(
+    objects: &Objects<R>,
+    bucket: &BucketName,
+    alarm_ms: u64,
+) -> Result<(), ObjectError> {
+    let CompletePasses(passes) = match CompletePasses::read(objects, bucket).await {
+        Err(ObjectError::History(HistoryError::Off(_))) => return Ok(()),
+        passes => passes?,
+    };
+    // The dates of files come from the source's clock, so the alarm may precede the copy itself.
+    let before = BeforeHold(match passes.first() {
+        Some(first) => Stamp::new(alarm_ms.min((1 << 47) - 1), u16::MAX).max(*first),
+        None => objects.next_version().await?.stamp,
+    });
+    let written = objects.write(BeforeHold::key(bucket), before.to_value());
+    written.await.map(drop)
+}
+
 /// Returns the end of the last complete pass before a time, which is in milliseconds since 1970.
 /// `is_partial` asks for whatever the copy had at that time instead.
 pub(super) async fn pass_before<R: Ring>(
@@ -46,6 +78,14 @@ pub(super) async fn pass_before<R: Ring>(
     time_ms: u64,
     is_partial: bool,
 ) -> Result<Stamp, Refusal> {
+    if time_ms == BEFORE_HOLD_MS {
+        let read = objects.read(BeforeHold::key(bucket), Consistency::Quorum);
+        let found = read
+            .await
+            .map_err(|error| Refusal::Unavailable(crate::wire::reason(&error)))?;
+        let unknown = || Refusal::Unavailable("it does not know when the change began".into());
+        return found.map(|BeforeHold(stamp)| stamp).ok_or_else(unknown);
+    }
     let passes = match CompletePasses::read(objects, bucket).await {
         Err(ObjectError::History(HistoryError::Off(_))) => {
             let reason = "its copy has no history, which `roundel site keep --history` starts";

@@ -90,6 +90,8 @@ pub(super) fn run(
         };
         let _registration = Registration(&service, link.clone());
         let sites = Sites::of(&service);
+        let is_direct = sites.site(pairing).is_some_and(|site| site.is_direct());
+        link.set_local(is_direct && is_neighbour(&service, secured.address.to_canonical()));
         let name = sites.site(pairing).map(|site| site.name.to_string());
         tracing::info!(site = name, address = %secured.address, "linked with a site");
         let (reader, writer) = tokio::io::split(secured.stream);
@@ -232,4 +234,14 @@ impl Driver<'_> {
             }
         });
     }
+}
+
+/// Returns whether an address is that of another host on the LAN. A connection that seems to come
+/// from the router or from this machine may have been forwarded from anywhere.
+fn is_neighbour(service: &Service, address: std::net::IpAddr) -> bool {
+    let routes = roundel_runtime::default_routes();
+    let is_forwarder = routes
+        .iter()
+        .any(|(_, gateway, own)| [gateway, own].contains(&&address));
+    (service.env().entrance.on_link)(address) && !address.is_loopback() && !is_forwarder
 }

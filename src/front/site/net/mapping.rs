@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use roundel_base::id::Id;
+use roundel_base::site::NO_PUBLIC_ADDRESS;
 use roundel_runtime::device::Router;
 use roundel_service::Service;
 
@@ -68,8 +69,12 @@ impl Mapper {
             None => Router::find(&*service.env().entrance.on_link).await?,
         };
         let result = self.renew_at(&router, ring, service.env().id, online).await;
+        let is_inner = router.is_inner();
         self.router = result.is_ok().then_some(router);
-        result
+        match is_inner {
+            true => Err(NO_PUBLIC_ADDRESS.to_owned()),
+            false => result,
+        }
     }
 
     async fn renew_at(

@@ -26,6 +26,22 @@ const ETAG_BYTES_MAX: usize = 40;
 /// Bytes of the longest checksum.
 const DIGEST_BYTES_MAX: usize = 32;
 
+/// The reserved prefix of keys for a ring's settings. Offering it offers the whole ring.
+pub(crate) const SETTINGS: &str = "\u{1}settings";
+/// The reserved prefix that stands for the strong keys without a lease.
+pub(crate) const STRONG_KEYS: &str = "\u{1}strong keys";
+/// In place of a time, selects the state before the change that has caused a hold.
+pub(crate) const BEFORE_HOLD_MS: u64 = u64::MAX;
+
+pub(crate) fn settings_share() -> Share {
+    Share::Keys(SETTINGS.to_owned())
+}
+
+/// Returns whether a share exists only as a part of a whole ring.
+pub(crate) fn is_reserved(share: &Share) -> bool {
+    matches!(share, Share::Keys(prefix) if [SETTINGS, STRONG_KEYS].contains(&prefix.as_str()))
+}
+
 /// The objects that a request concerns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {

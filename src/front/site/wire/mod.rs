@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use copy::{BEFORE_HOLD_MS, SETTINGS, STRONG_KEYS, is_reserved, settings_share};
 pub use copy::{Chunk, Comparison, Description, Head, Origin};
 pub use copy::{DESCRIPTION_BYTES_MAX, HEADS_BYTES_MAX, HEADS_MAX, HEADS_MIN};
 pub use invitation::{Address, AddressError, Invitation, InvitationError};
@@ -34,6 +35,16 @@ pub const VERSION: u8 = 1;
 /// A site that also lists this one can keep and restore earlier states of a copy.
 #[doc(hidden)]
 pub const VERSION_HISTORY: u8 = 2;
+/// A site that also lists this one can keep a whole ring, and accepts the long lists for that.
+pub(crate) const VERSION_RING: u8 = 3;
+/// Not a version: a hello that lists it has been cut to what every release accepts.
+const ABRIDGED: u8 = 4;
+/// Buckets of a ring that a site keeps.
+pub(crate) const BUCKETS_MAX: usize = 400;
+/// Parts of that copy: its buckets, its keys and settings, and the copies that it has taken over.
+pub(crate) const PARTS_MAX: usize = BUCKETS_MAX + 2 * site::SHARES_MAX;
+/// Bytes of a reason in a hello after its first copies.
+const SHORT_REASON_BYTES_MAX: usize = 64;
 /// The first byte of a visitor's connection to a server.
 pub const VISIT: u8 = 0x05;
 /// The first byte of a hidden site's connection to a server.
@@ -46,7 +57,9 @@ pub const VISIT_REFUSED: u8 = 0x01;
 pub const GREETING_BYTES_MAX: usize = 2 * 1_024;
 /// Bytes of the content of a piece or a shout.
 pub const PIECE_BYTES_MAX: usize = 16 * 1_024;
-/// Bytes of the payload of any frame but a request.
+/// Bytes of the payload of a hello.
+const HELLO_BYTES_MAX: usize = 160 * 1_024;
+/// Bytes of the payload of any other frame but a request.
 const PAYLOAD_BYTES_MAX: usize = 48 * 1_024;
 /// Bytes of a reason, or of a key, that one side reports to the other.
 pub const REASON_BYTES_MAX: usize = 1_024;
@@ -120,6 +133,56 @@ pub struct Hello {
 }
 
 impl Hello {
+    /// Fits the lists to the receiver, whose first hello may not have arrived yet.
+    pub(crate) fn fit(&mut self, takes_rings: bool) {
+        let later = self.copies.iter_mut().skip(site::COPIES_MAX);
+        for problem in later.filter_map(|(_, status)| status.problem.as_mut()) {
+            if let CopyProblem::Object(text)
+            | CopyProblem::Remote(text)
+            | CopyProblem::Local(text) = problem
+            {
+                text.truncate(text.floor_char_boundary(SHORT_REASON_BYTES_MAX));
+            }
+        }
+        let count = self.shares.len() + self.copies.len();
+        if !takes_rings {
+            self.shares.retain(|share| !is_reserved(share));
+            self.shares.truncate(site::SHARES_MAX);
+            self.copies.retain(|(share, _)| !is_reserved(share));
+            self.copies.truncate(site::COPIES_MAX);
+        }
+        if self.shares.len() + self.copies.len() < count {
+            self.versions.push(ABRIDGED);
+        }
+    }
+
+    /// Returns whether the lists are incomplete. A complete hello follows at once.
+    pub(crate) fn is_abridged(&self) -> bool {
+        self.versions.contains(&ABRIDGED)
+    }
+
+    /// Returns whether the sender lets the receiver copy its whole ring.
+    pub(crate) fn offers_ring(&self) -> bool {
+        self.shares.contains(&settings_share())
+    }
+
+    /// Returns the status of the sender's copy of a share.
+    pub(crate) fn copy(&self, share: &Share) -> Option<&CopyStatus> {
+        let found = self.copies.iter().find(|(kept, _)| kept == share);
+        found.map(|(_, status)| status)
+    }
+
+    /// Returns whether the sender keeps a copy of the receiver's whole ring.
+    pub(crate) fn keeps_ring(&self) -> bool {
+        self.copy(&settings_share()).is_some()
+    }
+
+    /// Returns whether that copy is of a ring that the receiver has replaced.
+    pub(crate) fn keeps_earlier_ring(&self) -> bool {
+        let settings = self.copy(&settings_share());
+        settings.is_some_and(|it| it.problem == Some(CopyProblem::OtherRing))
+    }
+
     fn is_valid(&self) -> bool {
         let is_short = |(_, status): &(Share, CopyStatus)| match &status.problem {
             Some(
@@ -127,10 +190,11 @@ impl Hello {
             ) => text.len() <= REASON_BYTES_MAX,
             _ => true,
         };
+        let parts_max = PARTS_MAX * usize::from(self.versions.contains(&VERSION_RING));
         (1..=site::BOARDS_MAX).contains(&self.boards.len())
-            && self.shares.len() <= site::SHARES_MAX
+            && self.shares.len() <= site::SHARES_MAX + parts_max
             && self.carry.len() <= site::SHARES_MAX
-            && self.copies.len() <= site::COPIES_MAX
+            && self.copies.len() <= site::COPIES_MAX + parts_max
             && self.copies.iter().all(is_short)
             && self.rate_kib >= site::RATE_KIB_MIN
     }
@@ -297,9 +361,13 @@ impl Message {
     /// # Errors
     /// Any [`MessageError`]. A frame that is too large is refused by its header.
     pub fn take(buffer: &mut BytesMut) -> Result<Option<Message>, MessageError> {
+        let bytes_max = |kind| match kind {
+            HELLO => HELLO_BYTES_MAX,
+            _ => PAYLOAD_BYTES_MAX,
+        };
         if let [_, kind, a, b, c, d, ..] = buffer[..]
             && kind != REQUEST
-            && u32::from_be_bytes([a, b, c, d]) as usize > PAYLOAD_BYTES_MAX
+            && u32::from_be_bytes([a, b, c, d]) as usize > bytes_max(kind)
         {
             return Err(MessageError::Payload(kind));
         }

@@ -96,9 +96,11 @@ fn description_cannot_add_header_fields_or_parts() {
 
 #[test]
 fn large_frame_is_refused_by_its_header() {
-    let header = [1, HELLO, 0, 1, 0, 0];
-    let taken = Message::take(&mut BytesMut::from(&header[..]));
-    assert_eq!(taken, Err(MessageError::Payload(HELLO)));
+    for (kind, bytes_max) in [(HELLO, HELLO_BYTES_MAX), (PIECE, PAYLOAD_BYTES_MAX)] {
+        let header = [&[1, kind][..], &(bytes_max as u32 + 1).to_be_bytes()].concat();
+        let taken = Message::take(&mut BytesMut::from(&header[..]));
+        assert_eq!(taken, Err(MessageError::Payload(kind)));
+    }
 }
 
 proptest! {
@@ -145,5 +147,51 @@ proptest! {
             prop_assert_eq!(Message::take(&mut buffer), Ok(Some(message)));
             prop_assert!(buffer.is_empty());
         }
+    }
+}
+
+#[test]
+fn largest_hello_of_a_whole_ring_fits_and_is_abridged_for_older_sites() {
+    let share = |number: usize| Share::parse(&format!("b{number:062}")).unwrap();
+    let status = CopyStatus {
+        running: true,
+        objects: u64::MAX,
+        bytes: u64::MAX,
+        old_bytes: u64::MAX,
+        lacking: u64::MAX,
+        lacking_bytes: u64::MAX,
+        whole_at: Some(u64::MAX),
+        problem: Some(CopyProblem::Object("ä".repeat(REASON_BYTES_MAX / 2))),
+    };
+    let shares = (1..PARTS_MAX + site::SHARES_MAX).map(share);
+    let shares = Vec::from_iter([settings_share()].into_iter().chain(shares));
+    let whole = Hello {
+        versions: vec![VERSION, VERSION_RING],
+        ring: ClusterId([1; 16]),
+        boards: vec![Id::ZERO; site::BOARDS_MAX],
+        copies: shares
+            .iter()
+            .map(|it| (it.clone(), status.clone()))
+            .collect(),
+        shares,
+        carry: vec!["g".repeat(site::TEXT_BYTES_MAX); site::SHARES_MAX],
+        rate_kib: 256,
+        serves: false,
+        ticket_key: None,
+        council: None,
+    };
+    for takes_rings in [true, false] {
+        let mut hello = whole.clone();
+        hello.fit(takes_rings);
+        assert_eq!(hello.is_abridged(), !takes_rings);
+        assert_eq!([hello.offers_ring(), hello.keeps_ring()], [takes_rings; 2]);
+        // Without this version, the limits of older releases apply.
+        hello
+            .versions
+            .retain(|it| takes_rings || *it != VERSION_RING);
+        let message = Message::Hello(Box::new(hello));
+        let mut buffer = BytesMut::from(&message.encode()[..]);
+        assert!(takes_rings || buffer.len() < PAYLOAD_BYTES_MAX);
+        assert!(Message::take(&mut buffer) == Ok(Some(message)));
     }
 }

@@ -18,6 +18,10 @@ pub enum Backup {
     SheetMissing {
         bucket: String,
     },
+    /// The owner's sheet does not name the sites that keep a copy.
+    SheetOutdated {
+        bucket: String,
+    },
     /// No backup has finished in a bucket since this local time.
     Overdue {
         bucket: String,
@@ -127,6 +131,17 @@ impl Backup {
                 );
                 let key = format!("sheet {bucket}");
                 Alert::new("sheet_missing", K::SheetMissing, key, wording)
+                    .about(Subject::Bucket(bucket.clone()))
+                    .with(Action::PrintSheet)
+            }
+            Backup::SheetOutdated { bucket } => {
+                let wording = Wording::new(
+                    format!("The recovery sheet of {bucket} is out of date"),
+                    "Print it again under Backups, copy the password onto it, and confirm that.",
+                    "Its off-site copies have changed. After a fire, the sheet must lead to them.",
+                );
+                let key = format!("outdated sheet {bucket}");
+                Alert::new("sheet_outdated", K::SheetMissing, key, wording)
                     .about(Subject::Bucket(bucket.clone()))
                     .with(Action::PrintSheet)
             }

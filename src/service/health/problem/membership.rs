@@ -332,7 +332,7 @@ fn other_ring(other: &OtherRing, me: &Board) -> Alert {
     let board = Board::new(other.board, Some(other.name.as_str()));
     let join = |page: &dyn std::fmt::Display| {
         (
-            format!("If both are yours, choose Join them on the page of {page}."),
+            format!("If both are yours and stay here, choose Join them on the page of {page}."),
             format!(
                 "Or run `roundel key join` there. Then accept it in the other ring. \
                  {COST_OF_JOINING}"

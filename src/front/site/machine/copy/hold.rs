@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use roundel_base::object::{BucketName, Stored};
+use roundel_base::site::Share;
 use roundel_proto::object::detector::{HOUR_MS, Pattern};
 use roundel_proto::object::history::HistoryError;
 use roundel_proto::object::{ObjectError, Objects, Ring};
@@ -16,6 +17,7 @@ use super::old::count_time;
 use super::past::Past;
 use super::state::{key_beside_state, read};
 use super::{Pass, Stop};
+use crate::machine::complete;
 
 /// The days of running time after which a hold ends as if the keeper had accepted the change.
 #[doc(hidden)]
@@ -125,11 +127,17 @@ impl<R: Ring> Pass<'_, R> {
             self.unstored += usize::from(*past != before);
         }
         self.store_past().await?;
+        if let (Some((alarm_ms, _)), false, Share::Bucket(bucket)) =
+            (&found, self.was_held, &self.plan.target)
+        {
+            complete::record_hold(self.objects, bucket, *alarm_ms).await?;
+        }
         let cost = difference.present.cost;
         let state = self
             .update_state(|state| state.held_cost = held.map(|_| state.held_cost.unwrap_or(cost)));
         if let Some(cost) = state.await?.held_cost {
-            self.continue_hold(cost, found.unwrap_or_default()).await?;
+            let (_, patterns) = found.unwrap_or_default();
+            self.continue_hold(cost, patterns).await?;
         }
         Ok(held)
     }

@@ -8,9 +8,26 @@ use roundel_proto::object::{Condition, Ring};
 use super::old::name_in;
 use super::past::cost;
 use super::{Pass, Stop};
-use crate::wire::{Chunk, Head, Refusal, Request};
+use crate::wire::{Chunk, Description, Head, Refusal, Request};
 
 impl<R: Ring> Pass<'_, R> {
+    /// Fetches an object's description without its content, unless it has changed since the list.
+    pub(super) async fn read_description(&self, head: &Head) -> Result<Option<Description>, Stop> {
+        let response = self.host.request(Request::Read {
+            origin: self.plan.origin.clone(),
+            key: head.key.clone(),
+            etag: Some(head.etag.clone()),
+            offset: 0,
+            length: 0,
+        });
+        let chunk = match response.await {
+            Err(Refusal::Changed | Refusal::Removed) => return Ok(None),
+            response => Chunk::decode(response?),
+        };
+        let description = chunk.and_then(|chunk| chunk.description);
+        Ok(Some(description.ok_or(CopyProblem::InvalidList)?))
+    }
+
     /// Gives an object the source's date and metadata. Returns whether that changed it. `room` is
     /// what is left of the copy's limit.
     pub(super) async fn update_metadata(
@@ -21,20 +38,9 @@ impl<R: Ring> Pass<'_, R> {
         let Share::Bucket(bucket) = &self.plan.target else {
             return Ok(false);
         };
-        let response = self.host.request(Request::Read {
-            origin: self.plan.origin.clone(),
-            key: head.key.clone(),
-            etag: Some(head.etag.clone()),
-            offset: 0,
-            length: 0,
-        });
-        let chunk = match response.await {
-            Err(Refusal::Changed | Refusal::Removed) => return Ok(false),
-            response => Chunk::decode(response?),
+        let Some(new) = self.read_description(head).await? else {
+            return Ok(false);
         };
-        let new = chunk
-            .and_then(|chunk| chunk.description)
-            .ok_or(CopyProblem::InvalidList)?;
         let name = name_in(bucket, &head.key)?;
         let mut source = self.objects.source(&name).await?;
         let old = &mut source.object;

@@ -8,6 +8,7 @@
 //! | compare | `compare` | finds the objects that are lacking, and those that the source removed |
 //! | judge | `past`, `hold` | holds the copy if the source has lost much of it |
 //! | expire | `old` | deletes the old objects whose days have passed |
+//! | share | `content` | writes the lacking objects whose content the keeper has already |
 //! | fetch | `fetch`, `download` | the oldest first, so that a backup's data precedes its index |
 //! | remove | `old` | only after a whole list, and when nothing is lacking that has room |
 //! | update | `metadata` | the dates and metadata of objects whose content is the same |
@@ -23,6 +24,7 @@
 //! could not stop the late write of a board that has lost the lock.
 
 mod compare;
+mod content;
 mod download;
 mod fetch;
 mod history;
@@ -80,6 +82,20 @@ pub trait Host: Send + Sync {
     /// Publishes a new warning of the copy's history.
     #[doc(hidden)]
     fn warn(&self, _bucket: &BucketName, _warning: &Warning) {}
+
+    /// Returns the buckets that share the copy's limit and their content, its own included.
+    /// Without any, each object of the copy travels and counts.
+    #[doc(hidden)]
+    fn buckets(&self) -> Vec<BucketName> {
+        Vec::new()
+    }
+
+    /// Returns whether other copies have yet to find out what they lack. They go first, so that
+    /// the owner learns the whole size at once.
+    #[doc(hidden)]
+    fn has_unmeasured_copies(&self) -> bool {
+        false
+    }
 }
 
 /// The work of a pass.
@@ -280,9 +296,11 @@ impl<R: Ring> Pass<'_, R> {
             .map(CopyProblem::Held)
             .or_else(|| keeps_all.then(CopyProblem::outdated_source));
         self.host.report(&self.status);
-        let used = difference.present.cost.saturating_add(old_cost);
-        let wanted = std::mem::take(&mut difference.wanted).into_values();
-        let fetched = self.fetch(wanted.collect(), used).await;
+        if self.status.lacking > 0 && self.host.has_unmeasured_copies() {
+            return Ok(Outcome::More);
+        }
+        let mut used = difference.present.cost.saturating_add(old_cost);
+        let fetched = Box::pin(self.obtain(&mut difference, &mut used)).await;
         match (fetched, held) {
             // The owner's decision comes before any other remedy.
             (Err(Stop::Problem(_)), Some(count)) => Err(CopyProblem::Held(count).into()),
@@ -313,6 +331,25 @@ impl<R: Ring> Pass<'_, R> {
             (Ok(_), None) if keeps_all => Err(CopyProblem::outdated_source().into()),
             (Ok(_), None) => self.finish(difference, used).await,
         }
+    }
+
+    /// Stores the lacking objects, and returns whether one was added. `used` is the cost of the
+    /// copy, and becomes that of all its buckets before anything has travelled.
+    async fn obtain(&mut self, difference: &mut Difference, used: &mut u64) -> Result<bool, Stop> {
+        let mut wanted = Vec::from_iter(std::mem::take(&mut difference.wanted).into_values());
+        let (buckets, lacking) = (self.host.buckets(), self.status.lacking);
+        let has_work =
+            !wanted.is_empty() || (self.copies_bucket() && !difference.touched.is_empty());
+        if has_work && !buckets.is_empty() {
+            let mut survey = self.survey(&buckets, &wanted).await?;
+            let bytes = self.status.lacking_bytes;
+            wanted = self.share_content(wanted, &mut survey).await?;
+            *used = survey.cost;
+            let shared_bytes = bytes - self.status.lacking_bytes;
+            difference.lacking.cost = difference.lacking.cost.saturating_sub(shared_bytes);
+        }
+        let has_shared = self.status.lacking < lacking;
+        Ok(self.fetch(wanted, *used).await? || has_shared)
     }
 
     /// Returns whether this is a copy, and of a bucket.

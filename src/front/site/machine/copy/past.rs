@@ -74,8 +74,13 @@ impl Past {
         }
     }
 
-    /// Returns what the source has done, if that is a reason for a hold.
-    pub(super) fn judge(&mut self, census: Census, normal: &[Pattern]) -> Option<Vec<Pattern>> {
+    /// Returns the last time before the source's change, and what it has done since, if that is a
+    /// reason for a hold.
+    pub(super) fn judge(
+        &mut self,
+        census: Census,
+        normal: &[Pattern],
+    ) -> Option<(u64, Vec<Pattern>)> {
         self.first_ms = self
             .first_ms
             .or(census.oldest_ms.filter(|_| !census.has_keys));
@@ -83,7 +88,7 @@ impl Past {
         let files = Some(losses.at(census.now_ms)).filter(|count| *count > 0)?;
         let alarm_ms = losses.alarm(0, 1)?;
         self.held_files = self.held_files.max(files);
-        Some(losses.patterns(alarm_ms + 1..=census.now_ms))
+        Some((alarm_ms, losses.patterns(alarm_ms + 1..=census.now_ms)))
     }
 
     /// Records that an object has left the copy in the pass of `time_ms`.

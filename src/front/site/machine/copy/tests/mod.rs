@@ -159,6 +159,7 @@ impl Bucket {
         self.copy_normal.extend(
             begun
                 .filter(|_| self.calls_normal && self.holds == 0)
+                .map(|(_, patterns)| patterns)
                 .unwrap_or_default(),
         );
         for (key, theirs) in changed {

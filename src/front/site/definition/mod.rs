@@ -4,6 +4,8 @@
 //! boards count only for the pairing in the settings, so news from a site never undoes its removal
 //! or a new invitation.
 
+pub(crate) mod ring;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -19,6 +21,7 @@ use roundel_service::method::Args;
 use roundel_service::program::slot;
 
 use crate::wire::{Address, Origin};
+use ring::{KeptRing, RingRestore, Sharing};
 
 /// The owner's settings of a site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,12 @@ pub struct Site {
     /// The highest scope of the site's calls; `None` refuses all.
     pub(super) allow: Option<Scope>,
     pub(super) shares: Vec<Share>,
+    /// Set while the site may copy the whole ring.
+    #[serde(default)]
+    pub(super) sharing: Option<Sharing>,
+    /// The owner has chosen `rate_kib`. See [`Site::chosen_rate_kib`].
+    #[serde(default)]
+    pub(super) has_rate: bool,
     /// The limit on the rate of copies, and of streams that this ring carries as a server.
     pub(super) rate_kib: u32,
     /// This ring acts as the site's server.
@@ -99,6 +108,8 @@ impl Site {
             route: route.clone(),
             allow: None,
             shares: Vec::new(),
+            sharing: None,
+            has_rate: false,
             rate_kib: RATE_KIB_DEFAULT,
             serve: false,
             map_port: false,
@@ -113,9 +124,22 @@ impl Site {
         }
     }
 
+    /// Returns the rate that the owner has set. Older releases store only the number.
+    pub(super) fn chosen_rate_kib(&self) -> Option<u32> {
+        (self.has_rate || self.rate_kib != RATE_KIB_DEFAULT).then_some(self.rate_kib)
+    }
+
     pub(super) fn addresses(&self) -> &[Address] {
         let (Route::Invited { addresses, .. } | Route::Dialled { addresses, .. }) = &self.route;
         addresses
+    }
+
+    /// Returns whether the link needs no server.
+    pub(super) fn is_direct(&self) -> bool {
+        matches!(
+            self.route,
+            Route::Invited { through: None, .. } | Route::Dialled { ticket: None, .. }
+        )
     }
 
     pub(super) fn is_paired(&self) -> bool {
@@ -152,6 +176,9 @@ pub(super) struct SiteCopy {
     /// is done those that did not come.
     #[serde(default)]
     pub(super) missing: u64,
+    /// It belongs to the copy or the restore of a whole ring, and has no definition of its own.
+    #[serde(skip)]
+    pub(super) is_part: bool,
 }
 
 /// The owner's settings of a copy. The last three are random numbers, which the owner's requests
@@ -220,7 +247,12 @@ pub(super) fn old_bucket(bucket: &BucketName) -> Option<BucketName> {
 #[derive(Debug, Default)]
 pub(crate) struct Definitions {
     pub(crate) sites: BTreeMap<SiteName, Site>,
+    /// The copies and restores of single shares, and then the parts of whole rings.
     pub(super) copies: Vec<SiteCopy>,
+    pub(super) kept_rings: BTreeMap<SiteName, KeptRing>,
+    pub(super) ring_restores: BTreeMap<SiteName, RingRestore>,
+    /// The site of each bucket that a copy writes.
+    pub(super) copied: BTreeMap<BucketName, SiteName>,
     /// The councils, oldest first. The ring takes part in the first.
     pub(crate) councils: Vec<Membership>,
 }
@@ -251,11 +283,18 @@ impl Definitions {
         let councils = texts(Kind::Council).filter_map(|text| serde_json::from_str(text).ok());
         let mut councils: Vec<Membership> = councils.collect();
         councils.sort();
-        Definitions {
+        let mut all = Definitions {
             sites,
             copies,
             councils,
+            ..Definitions::default()
+        };
+        all.add_rings(texts(Kind::Copy));
+        for copy in &all.copies {
+            let buckets = copy.buckets().into_iter().flatten();
+            (all.copied).extend(buckets.map(|bucket| (bucket, copy.site.clone())));
         }
+        all
     }
 
     pub(crate) fn by_pairing(&self, pairing: Id) -> Option<&Site> {
@@ -279,15 +318,6 @@ impl Definitions {
         let mut copies = self.copies.iter();
         copies.find(|copy| {
             (&copy.site, copy.origin.share(), copy.is_restore()) == (site, share, is_restore)
-        })
-    }
-
-    /// Returns the copy that writes a bucket.
-    pub(super) fn copy_in(&self, bucket: &BucketName) -> Option<&SiteCopy> {
-        let mut copies = self.copies.iter();
-        copies.find(|copy| {
-            copy.buckets()
-                .is_some_and(|buckets| buckets.contains(bucket))
         })
     }
 }
