@@ -2,30 +2,31 @@
 
 use serde_json::json;
 
-use super::{call, report, size};
+use super::{EVERYTHING, call, report, size};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::file::earlier;
 use crate::file::history::confirm_raise;
-use crate::output::out::{Out, note};
+use crate::output::out::{Out, escaped, note};
 
 /// Arguments of `roundel site keep`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The copy is brought up to date every hour. Removed and replaced files move to the bucket \
-BUCKET.old, or with --history to the copy's history. A copy stops if the other ring is replaced \
-by a new one; once that ring is restored, repeat this command to continue.")]
+The copy is brought up to date every hour. A whole ring is kept under one limit, with a history \
+of removed and replaced files, and takes over the site's single copies. The copy of a single share \
+moves such files to the bucket BUCKET.old, unless it has --history. It stops if the other ring is \
+replaced by a new one, until this command is repeated.")]
 pub(super) struct Args {
     /// The site's name.
     site: String,
-    /// What the site shares: the name of a bucket, or keys:PREFIX.
-    share: String,
+    /// A single share: the name of a bucket, or keys:PREFIX [default: the whole ring].
+    share: Option<String>,
     /// The size limit, old files included, such as 200G. Required for a new copy.
     #[arg(long, value_name = "SIZE", value_parser = size::bytes)]
     max: Option<u64>,
     /// The bucket that holds the copy [default: SITE.SHARE].
-    #[arg(long, value_name = "BUCKET")]
+    #[arg(long, value_name = "BUCKET", requires = "share")]
     bucket: Option<String>,
     /// Keep removed and replaced files for this many days. A new copy has 30.
     #[arg(long, value_name = "DAYS")]
@@ -55,8 +56,8 @@ pub(super) struct Args {
 
 /// Defines the copy, without waiting for its data.
 pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
-    let Args { site, share, .. } = args;
-    if args.history {
+    let (site, share) = (&args.site, args.share.as_deref().unwrap_or(EVERYTHING));
+    if args.history || (share == EVERYTHING && args.max.is_some()) {
         confirm_raise(
             &earlier::call(board, "_get_history", json!({})).await?,
             false,
@@ -74,11 +75,17 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
             .await?;
     let bucket = result["bucket"].as_str().unwrap_or_default();
     let text = match args.stop {
+        true if share == EVERYTHING => format!("stopped copying {site}; what has arrived stays"),
+        false if share == EVERYTHING => format!("keeping a copy of {site} in the buckets {site}.*"),
         true => format!("stopped copying {share} from {site}; what has arrived stays"),
         false => format!("keeping a copy of {share} from {site} in ring:{bucket}"),
     };
     report(&result, &text, &args.client, out)?;
-    if !args.stop && !args.client.json {
+    let accepted = result["accepted"].as_array().into_iter().flatten();
+    let accepted = Vec::from_iter(accepted.filter_map(|it| it.as_str())).join(", ");
+    if !accepted.is_empty() && !args.client.json {
+        note(&escaped(&format!("accepted the removals in {accepted}")));
+    } else if !args.stop && !args.client.json {
         note("`roundel site` shows the progress");
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::json;
 
 use super::state::{CopyState, Site};
-use super::{GET_SITES, failure_of, sites};
+use super::{EVERYTHING, GET_SITES, failure_of, sites};
 use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::output::out::{Out, Paint, counted, escaped, format_bytes, format_ms, note};
@@ -30,6 +30,10 @@ pub(super) async fn run(board: &mut Client, json: bool, out: &mut Out) -> Result
             show_outgoing(site, out)?;
             show_incoming(site, out)?;
         }
+    }
+    if !state.only_at_home.is_empty() {
+        let buckets = out.paint.warn(&escaped(&state.only_at_home.join(", ")));
+        writeln!(out, "\nonly at home: {buckets}")?;
     }
     out.flush()?;
     if state.sites.is_empty() {
@@ -61,8 +65,12 @@ fn show_settings(site: &Site, port: u16, out: &mut Out) -> io::Result<()> {
     let mut parts = vec![
         way,
         format!("calls allowed: {}", site.allow),
-        format!("up to {} KiB/s", site.rate_kib),
+        match site.has_rate {
+            Some(false) => "default rate".to_owned(),
+            _ => format!("up to {} KiB/s", site.rate_kib),
+        },
     ];
+    parts.extend(site.local.then(|| "on this LAN now".to_owned()));
     parts.extend(site.serve.then(|| "served by this ring".to_owned()));
     if !site.carry.is_empty() {
         parts.push(format!("ZRE groups: {}", site.carry.join(", ")));
@@ -72,6 +80,12 @@ fn show_settings(site: &Site, port: u16, out: &mut Out) -> io::Result<()> {
     if let Some(problem) = &site.problem {
         let problem = out.paint.bad(&escaped(problem));
         writeln!(out, "  problem: {problem}")?;
+    } else if let Some(problem) = site.router_problem.as_ref().filter(|_| site.local) {
+        writeln!(
+            out,
+            "  before it moves: {}",
+            out.paint.warn(&escaped(problem))
+        )?;
     }
     Ok(())
 }
@@ -79,19 +93,42 @@ fn show_settings(site: &Site, port: u16, out: &mut Out) -> io::Result<()> {
 /// Prints this ring's shares, and the site's copies of them.
 fn show_outgoing(site: &Site, out: &mut Out) -> io::Result<()> {
     let name = &site.name;
-    for copy in &site.remote_copies {
+    let unknown = match site.linked {
+        true if site.shares_ring && !site.remote_copies.is_empty() => "it keeps only single copies",
+        true => "it keeps no copy yet",
+        false => "its copy is unknown without a link",
+    };
+    if let Some(copy) = &site.remote_ring_copy {
+        show_copy(&format!("everything from here, kept at {name}"), copy, out)?;
+        let mut parts = site.remote_copies.clone();
+        parts.retain(|it| it.objects > 0 || !site.left_out.contains(&it.share));
+        show_parts(&parts, false, out)?;
+    } else if site.shares_ring {
+        writeln!(
+            out,
+            "  everything from here, shared with {}: {unknown}",
+            escaped(name)
+        )?;
+    }
+    if !site.left_out.is_empty() {
+        detail(&format!("left out: {}", site.left_out.join(", ")), out)?;
+    }
+    let mut held = site.remote_copies.iter().filter(|it| it.held);
+    if held.any(|it| site.left_out.contains(&it.share)) {
+        detail(
+            "what you have left out is held there until the keeper accepts its removal",
+            out,
+        )?;
+    }
+    for copy in site.remote_copies.iter().filter(|it| !it.part) {
         let title = format!("{} from here, kept at {name}", copy.share);
         show_copy(&title, copy, out)?;
-        if !site.shares.contains(&copy.share) {
+        if !site.shares_ring && !site.shares.contains(&copy.share) {
             detail("not shared now, so it is not updated", out)?;
         }
     }
     for share in without_copy(&site.shares, &site.remote_copies) {
-        let state = match site.linked {
-            true => "it keeps no copy yet",
-            false => "its copy is unknown without a link",
-        };
-        let line = escaped(&format!("{share} from here, shared with {name}: {state}"));
+        let line = escaped(&format!("{share} from here, shared with {name}: {unknown}"));
         writeln!(out, "  {line}")?;
     }
     Ok(())
@@ -100,7 +137,25 @@ fn show_outgoing(site: &Site, out: &mut Out) -> io::Result<()> {
 /// Prints the copies that this ring keeps or restores, and the site's other offers.
 fn show_incoming(site: &Site, out: &mut Out) -> io::Result<()> {
     let name = &site.name;
-    for copy in &site.copies {
+    if let Some(restore) = &site.ring_restore {
+        show_copy(&format!("restore of everything from {name}"), restore, out)?;
+        show_parts(&site.copies, true, out)?;
+        restore.note.iter().try_for_each(|it| detail(it, out))?;
+    }
+    if let Some(copy) = &site.ring_copy {
+        show_copy(&format!("everything from {name}, kept here"), copy, out)?;
+        show_limit(copy, out)?;
+        show_parts(&site.copies, false, out)?;
+    } else if site.offers_ring {
+        writeln!(
+            out,
+            "  everything from {}: offered, but not kept here",
+            escaped(name)
+        )?;
+        let command = site.command("keep", EVERYTHING, "--max SIZE");
+        detail(&format!("to keep a copy: {command}"), out)?;
+    }
+    for copy in site.copies.iter().filter(|it| !it.part) {
         let share = &copy.share;
         let action = if copy.restore {
             "restore to"
@@ -113,20 +168,46 @@ fn show_incoming(site: &Site, out: &mut Out) -> io::Result<()> {
         };
         let title = format!("{share} from {name}, {action} {target}");
         show_copy(&title, copy, out)?;
-        if let (false, Some(max), Some(days)) = (copy.restore, copy.max_bytes, copy.keep_days) {
-            let (max, old) = (format_bytes(max), format_bytes(copy.old_bytes));
-            let days = counted(days, "day");
-            detail(
-                &format!("limit {max}; {old} of old files, kept for {days}"),
-                out,
-            )?;
-        }
+        show_limit(copy, out)?;
     }
-    for share in without_copy(&site.offered, &site.copies) {
+    let offered = if site.offers_ring {
+        &[][..]
+    } else {
+        &site.offered
+    };
+    for share in without_copy(offered, &site.copies) {
         let line = escaped(&format!("{share} from {name}: offered, but not kept here"));
         writeln!(out, "  {line}")?;
         let command = site.command("keep", share, "--max SIZE");
         detail(&format!("to keep a copy: {command}"), out)?;
+    }
+    Ok(())
+}
+
+fn show_limit(copy: &CopyState, out: &mut Out) -> io::Result<()> {
+    let (false, Some(max), Some(days)) = (copy.restore, copy.max_bytes, copy.keep_days) else {
+        return Ok(());
+    };
+    let (max, old) = (format_bytes(max), format_bytes(copy.old_bytes));
+    let days = counted(days, "day");
+    detail(
+        &format!("limit {max}; {old} of old files, kept for {days}"),
+        out,
+    )
+}
+
+/// Prints one line for each part of a whole ring.
+fn show_parts(copies: &[CopyState], is_restore: bool, out: &mut Out) -> io::Result<()> {
+    for part in copies
+        .iter()
+        .filter(|it| it.part && it.restore == is_restore)
+    {
+        let bucket = part.bucket.as_ref().filter(|it| **it != part.share);
+        let place = bucket
+            .map(|it| format!(" in ring:{it}"))
+            .unwrap_or_default();
+        let title = escaped(&format!("{}{place}", part.share.trim_end_matches(':')));
+        writeln!(out, "    {title}: {}", describe(part, out.paint))?;
     }
     Ok(())
 }
@@ -136,9 +217,13 @@ fn without_copy<'a>(shares: &'a [String], copies: &[CopyState]) -> Vec<&'a Strin
     shares.iter().filter(|share| !is_kept(share)).collect()
 }
 
-fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
-    let paint = out.paint;
+/// Returns the state of a copy, and its size or progress.
+fn describe(copy: &CopyState, paint: Paint) -> String {
     let state = match copy {
+        CopyState { stopped: true, .. } => return paint.warn("stopped"),
+        CopyState {
+            earlier_ring: true, ..
+        } => paint.warn("of the earlier ring"),
         CopyState { missing: 1.., .. } => paint.bad("ended with files missing"),
         CopyState { done: true, .. } => paint.good("done"),
         CopyState { held: true, .. } => paint.bad("held"),
@@ -150,16 +235,25 @@ fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
     let amount = copy.progress().unwrap_or_else(|| copy.contents());
     // The totals of a finished restore do not survive a restart.
     match copy.done && copy.objects == 0 {
-        true => writeln!(out, "  {}: {state}", escaped(title))?,
-        false => writeln!(out, "  {}: {state}, {amount}", escaped(title))?,
+        true => state,
+        false => format!("{state}, {amount}"),
     }
+}
+
+fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
+    let paint = out.paint;
+    writeln!(out, "  {}: {}", escaped(title), describe(copy, paint))?;
+    copy.pace().iter().try_for_each(|it| detail(it, out))?;
     if !copy.restore {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_s = now.unwrap_or_default().as_secs();
         let age = copy
             .whole_at
             .map(|ms| ago(now_s.saturating_sub(ms / 1_000)));
-        let age = age.as_deref().unwrap_or("none yet");
+        let age = age.unwrap_or_else(|| match &copy.waiting_parts[..] {
+            [] => "none yet".to_owned(),
+            parts => format!("none yet of {}", parts.join(", ")),
+        });
         detail(&format!("last complete copy: {age}"), out)?;
     }
     if let Some(problem) = &copy.problem {

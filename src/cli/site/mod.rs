@@ -4,6 +4,7 @@ mod copy;
 mod list;
 mod pairing;
 mod restore;
+mod ring;
 mod setting;
 mod size;
 mod state;
@@ -25,6 +26,8 @@ use state::Sites;
 pub(crate) use list::ago;
 
 const GET_SITES: &str = "_get_sites";
+/// The share that stands for the whole ring.
+const EVERYTHING: &str = "*";
 
 /// Arguments of `roundel site`.
 #[derive(Debug, clap::Args)]
@@ -37,8 +40,8 @@ Changes require admin access: run the command on a board, or add --key FILE.
 Example:
   home$ roundel site invite aunt --reach home.example.net
   aunt$ roundel site add INVITATION
-  home$ roundel site share aunt photos
-  aunt$ roundel site keep home photos --max 200G"
+  home$ roundel site share aunt
+  aunt$ roundel site keep home --max 200G"
 )]
 pub struct Args {
     #[command(subcommand)]
@@ -55,11 +58,11 @@ enum Verb {
     Invite(pairing::InviteArgs),
     /// Pair with the ring that made an invitation.
     Add(pairing::AddArgs),
-    /// Let a site copy a bucket, or the keys with a prefix.
+    /// Let a site copy this whole ring, or a part of it.
     Share(setting::ShareArgs),
     /// Change a site's rights, rate or addresses.
     Set(setting::SetArgs),
-    /// Keep a copy of something that a site shares, or change that copy.
+    /// Keep a copy of what a site shares, or change that copy.
     Keep(copy::Args),
     /// Fetch this ring's data back from a site that keeps a copy of it.
     Restore(restore::Args),

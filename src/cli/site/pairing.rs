@@ -33,6 +33,9 @@ pub(super) struct InviteArgs {
     /// Ask the router by UPnP to forward that port, for as long as the site exists.
     #[arg(long, conflicts_with = "through")]
     map_port: bool,
+    /// The other ring is on this LAN now, and moves later. The first copy then runs at full speed.
+    #[arg(long, conflicts_with = "through")]
+    nearby: bool,
     /// Meet through this site, which must serve this ring.
     #[arg(long, value_name = "SITE", group = "way")]
     through: Option<String>,
@@ -75,6 +78,7 @@ pub(super) async fn invite(
     let params = json!({
         "name": args.name, "reach": (!args.reach.is_empty()).then_some(&args.reach),
         "through": args.through, "as": args.own_name, "map_port": args.map_port.then_some(true),
+        "nearby": args.nearby.then_some(true),
     });
     let result = call(&mut board.confidential().await?, "_invite_site", params).await?;
     let invitation = result["invitation"].as_str().unwrap_or_default();
@@ -120,8 +124,8 @@ pub(super) async fn add(board: &mut Client, args: &AddArgs, out: &mut Out) -> Re
     if !args.client.json {
         let name = escaped(name);
         note(&format!(
-            "`roundel site` shows what {name} shares, and `roundel site keep {name} SHARE --max \
-             SIZE` keeps a copy of it here"
+            "`roundel site` shows what {name} shares, and `roundel site keep {name} --max SIZE` \
+             keeps a copy of it here"
         ));
     }
     Ok(())

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::state::{CopyState, Site};
-use super::{call, report, retry_until_announced, sites};
+use super::{EVERYTHING, call, report, retry_until_announced, ring, sites};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
 use crate::file::earlier;
-use crate::output::out::{Out, escaped, note};
+use crate::output::out::{Out, counted, escaped, format_ms, note};
 use crate::output::progress::StatusLine;
 use roundel_base::time::WallTime;
 
@@ -26,7 +26,10 @@ const STALL_MAX: Duration = Duration::from_secs(20);
 /// Arguments of `roundel site restore`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The target must be empty. A new ring must first be paired again, under the old one's name:
+Without a share, this brings everything back, and the copy then resumes. Nothing is replaced: a \
+bucket that has files gets its copy beside it, as NAME-restored.
+
+A new ring must first be paired again, under the old one's name:
   home$ roundel site invite aunt --reach home.example.net
   aunt$ roundel site add INVITATION --name home
   home$ roundel site restore aunt
@@ -54,11 +57,17 @@ pub(super) struct Args {
     /// Restore only the files whose keys begin with this, such as 2026/.
     #[arg(long, requires = "share", conflicts_with = "old")]
     prefix: Option<String>,
+    /// If the copy of the whole ring is held: restore the state before the large change.
+    #[arg(long, conflicts_with_all = ["share", "as_of", "latest"])]
+    before_change: bool,
+    /// If it is held: restore the latest state.
+    #[arg(long, conflicts_with_all = ["share", "as_of"])]
+    latest: bool,
     /// Return at once. `roundel site` shows the progress.
     #[arg(long)]
     no_wait: bool,
     /// Cancel a restore. What has arrived stays.
-    #[arg(long, requires = "share")]
+    #[arg(long)]
     #[arg(conflicts_with_all = ["to", "old", "as_of", "prefix", "no_wait"])]
     stop: bool,
     #[command(flatten)]
@@ -69,8 +78,12 @@ pub(super) struct Args {
 pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
     let shares = match &args.share {
         Some(share) => vec![share.clone()],
-        None => retry_until_announced(async || kept_shares(board, &args.site).await).await?,
+        None if args.stop => vec![EVERYTHING.to_owned()],
+        None => retry_until_announced(async || kept_shares(board, args).await).await?,
     };
+    if shares == [EVERYTHING] {
+        return restore_ring(board, args, out).await;
+    }
     let as_of = match &args.as_of {
         Some(text) => Some(earlier::resolve(board, "as of", text).await?),
         None => None,
@@ -100,7 +113,13 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
     if refused.is_ok() && args.share.is_none() && !args.client.json {
         note("a copy has no S3 keys, tokens, webhooks, share links, scripts or strong keys");
     }
-    if refused.is_ok() && args.to.is_none() && !(args.old || args.stop || args.client.json) {
+    let is_whole = ring::find(board, &args.site)
+        .await
+        .is_some_and(|it| it.remote_ring_copy.is_some());
+    if refused.is_ok()
+        && args.to.is_none()
+        && !(is_whole || args.old || args.stop || args.client.json)
+    {
         note(
             "on a new ring, protect each restored bucket again: switch on its history with \
              `roundel history`, share it with `roundel site share`, and have the other owner \
@@ -110,13 +129,47 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
     refused
 }
 
-/// Returns the shares of which a site keeps a copy.
-async fn kept_shares(board: &mut Client, name: &str) -> Result<Vec<String>, Failure> {
-    let site = sites(board)
-        .await?
-        .sites
-        .into_iter()
-        .find(|site| site.name == name);
+/// Restores the whole ring, or stops that.
+async fn restore_ring(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let site = &args.site;
+    let params = json!({"site": site, "share": EVERYTHING, "stop": args.stop.then_some(true),
+        "before_change": (args.before_change || args.latest).then_some(args.before_change)});
+    let mut result = call(board, "_restore_copy", params).await?;
+    if args.stop || args.no_wait {
+        let text = match args.stop {
+            true => format!("stopped restoring from {site}; what has arrived stays"),
+            false => format!("restoring everything from {site}; `roundel site` shows the progress"),
+        };
+        return report(&result, &text, &args.client, out);
+    }
+    let copy = wait(board, args, EVERYTHING).await?;
+    (result["objects"], result["bytes"]) = (copy.objects.into(), copy.bytes.into());
+    let text = format!("restored {} from {site}", copy.contents());
+    if !args.client.json {
+        ring::note_restored(board, site, &copy).await;
+    }
+    if copy.missing > 0 {
+        let what = format!(
+            "{text}, but {} did not come back",
+            counted(copy.missing, "file")
+        );
+        let next = escaped(copy.problem.as_deref().unwrap_or_default());
+        return Err(Failure::new(Kind::Failed, escaped(&what), next));
+    }
+    report(&result, &text, &args.client, out)
+}
+
+/// Returns the shares of which a site keeps a copy. An earlier time is restored bucket by bucket.
+async fn kept_shares(board: &mut Client, args: &Args) -> Result<Vec<String>, Failure> {
+    let (name, all) = (&args.site, sites(board).await?.sites);
+    let site = all.into_iter().find(|site| site.name == *name);
+    if args.as_of.is_none()
+        && site
+            .as_ref()
+            .is_some_and(|it| it.remote_ring_copy.is_some())
+    {
+        return Ok(vec![EVERYTHING.to_owned()]);
+    }
     let shares = site.into_iter().flat_map(|site| site.remote_copies);
     let shares: Vec<String> = shares.map(|copy| copy.share).collect();
     let what = format!(
@@ -193,7 +246,7 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
     // Another problem, such as that this is a new ring, can hide a hold.
     let has_old = kept
         .as_ref()
-        .is_some_and(|it| it.problem.is_some() && it.old_bytes > 0);
+        .is_some_and(|it| it.problem.is_some() && it.old_bytes > 0 && !it.part);
     if has_old && !args.old && args.as_of.is_none() {
         note(
             "check the files: overwritten ones have their latest content, also after an attack. \
@@ -203,6 +256,10 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
         );
     }
     match kept {
+        Some(kept) if kept.held && kept.part && args.as_of.is_none() => note(
+            "the copy is held, and this is its latest state. For the one before the change, \
+             restore everything with --before-change",
+        ),
         Some(kept) if kept.held && kept.lacking == 0 => {
             note("the copy is held, so it still has removed files")
         }
@@ -210,7 +267,7 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
             "the copy is incomplete, and may have been then. {}",
             kept.problem.unwrap_or_default()
         ))),
-        Some(kept) if kept.problem.is_some() => {
+        Some(kept) if kept.problem.is_some() && !kept.earlier_ring => {
             note("the copy may lack recent changes; `roundel site list` says why")
         }
         _ if args.as_of.is_some() => {
@@ -254,8 +311,14 @@ fn find<'a>(
 ) -> Result<(&'a Site, &'a CopyState), Failure> {
     let is_ours = |copy: &&CopyState| copy.restore && copy.share == share;
     let site = sites.iter().find(|site| site.name == name);
-    let found = site.and_then(|site| Some((site, site.copies.iter().find(is_ours)?)));
-    let next = "what has arrived stays; to start again, use --to BUCKET";
+    let found = site.and_then(|site| {
+        let whole = site.ring_restore.iter().filter(|it| !it.stopped);
+        Some((site, site.copies.iter().chain(whole).find(is_ours)?))
+    });
+    let next = match share {
+        EVERYTHING => "what has arrived stays; repeat this command to continue",
+        _ => "what has arrived stays; to start again, use --to BUCKET",
+    };
     found.ok_or_else(|| Failure::new(Kind::Failed, "the restore was cancelled", next))
 }
 
@@ -269,6 +332,8 @@ struct Watch {
     stalled_at: Option<Instant>,
     /// Whether the current problem has been printed.
     is_noted: bool,
+    /// The limit on the speed that was printed last.
+    limited_by: Option<String>,
 }
 
 impl Watch {
@@ -300,8 +365,17 @@ impl Watch {
         }
         self.is_noted = problem.is_some();
         let progress = copy.progress().unwrap_or_else(|| copy.contents());
+        // The cause is too long for a line that is redrawn.
+        if copy.limited_by.is_some() && self.limited_by != copy.limited_by {
+            self.line.clear();
+            note(&escaped(&copy.pace().unwrap_or_default()));
+            self.limited_by = copy.limited_by.clone();
+        }
+        let left = copy
+            .left_s
+            .map(|it| format!(", {} left", format_ms(it.saturating_mul(1_000))));
         self.line.show(&match site.linked {
-            true => format!("restoring, {progress}"),
+            true => format!("restoring, {progress}{}", left.unwrap_or_default()),
             false => format!("waiting for the link, {progress}"),
         });
     }

@@ -1,8 +1,10 @@
 //! `roundel site share` and `set`: what a site may copy and call, and how it is reached.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
-use super::{call, report, size};
+use super::{EVERYTHING, call, report, ring, sites, size};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::Failure;
@@ -13,13 +15,19 @@ const SET_SITE: &str = "_set_site";
 /// Arguments of `roundel site share`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The site can read everything in the share, and can change none of it. Encrypt what it should not \
-see, for example with restic.")]
+Without a share, the site gets every bucket, also later ones, and the keys and scripts. To leave \
+one out afterwards, name it with --stop. The site can read all that it gets, and can change none \
+of it. Backups of restic are encrypted.")]
 pub(super) struct ShareArgs {
     /// The site's name.
     site: String,
-    /// The name of a bucket, or keys:PREFIX.
-    share: String,
+    /// The name of a bucket, or keys:PREFIX [default: the whole ring].
+    share: Option<String>,
+    /// Leave these buckets out too, or with keys: the keys and scripts. Share one by name to put
+    /// it back.
+    #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["share", "stop"])]
+    except: Vec<String>,
     /// Stop sharing it. The site keeps what it has copied.
     #[arg(long)]
     stop: bool,
@@ -38,8 +46,8 @@ pub(super) struct SetArgs {
         value_parser = ["none", "read", "write", "admin"])]
     allow: Option<String>,
     /// Limit copies to this many KiB per second, or to a rate such as 2M. The lower limit of both
-    /// sides applies. A new site has 256.
-    #[arg(long, value_name = "RATE", group = "change", value_parser = size::rate_kib)]
+    /// sides applies. The default, `auto`, is 256, except within one LAN and for a restore.
+    #[arg(long, value_name = "RATE", group = "change", value_parser = rate_kib)]
     rate: Option<u64>,
     /// Replace the addresses of a site that invited this ring: HOST or HOST:PORT. Can be repeated.
     #[arg(long, value_name = "ADDRESS", group = "change", value_delimiter = ',')]
@@ -78,20 +86,57 @@ pub(super) async fn share(
     args: &ShareArgs,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let ShareArgs { site, share, .. } = args;
-    let (member, text) = match args.stop {
-        true => ("unshare", format!("stopped sharing {share} with {site}")),
-        false => ("share", format!("shared {share} with {site}")),
+    let (site, share) = (&args.site, args.share.as_deref().unwrap_or(EVERYTHING));
+    let what = if share == EVERYTHING {
+        "this ring"
+    } else {
+        share
     };
-    let result = call(board, SET_SITE, json!({"name": site, member: share})).await?;
+    let (member, text) = match args.stop {
+        true => ("unshare", format!("stopped sharing {what} with {site}")),
+        false => ("share", format!("shared {what} with {site}")),
+    };
+    // The method replaces the list, which must not share again what was left out before.
+    let mut left_out = None;
+    if !args.except.is_empty() {
+        let known = sites(board)
+            .await?
+            .sites
+            .into_iter()
+            .filter(|it| it.name == *site);
+        let known = known.flat_map(|it| it.left_out);
+        left_out = Some(BTreeSet::from_iter(known.chain(args.except.clone())));
+    }
+    let params = json!({"name": site, member: share, "leave_out": left_out});
+    let result = call(board, SET_SITE, params).await?;
     report(&result, &text, &args.client, out)?;
-    if !args.stop && !args.client.json {
+    if args.stop || args.client.json {
+        return Ok(());
+    }
+    let state = ring::find(board, site).await.unwrap_or_default();
+    if share == EVERYTHING {
+        ring::note_readable(board, &state).await;
+    }
+    if !(state.shares_ring && state.remote_ring_copy.is_some()) {
+        let share = args
+            .share
+            .as_ref()
+            .map(|it| format!("{it} "))
+            .unwrap_or_default();
         note(&escaped(&format!(
-            "nothing is copied until the owner of {site} runs `roundel site keep SITE {share} \
-             --max SIZE`, with their name for this ring as SITE"
+            "nothing is copied until the owner of {site} runs `roundel site keep SITE {share}--max \
+             SIZE`, with their name for this ring as SITE"
         )));
     }
     Ok(())
+}
+
+/// Parses a rate. The methods take 0 for the default.
+fn rate_kib(text: &str) -> Result<u64, String> {
+    match text {
+        "auto" => Ok(0),
+        _ => size::rate_kib(text).map(|rate| rate.max(1)),
+    }
 }
 
 /// Changes the settings that are given.

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::output::out::{counted, format_bytes};
+use crate::output::out::{counted, format_bytes, format_ms};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Sites {
@@ -10,6 +10,12 @@ pub(super) struct Sites {
     pub(super) port: u16,
     pub(super) restricted: bool,
     pub(super) sites: Vec<Site>,
+    /// The buckets of which no site has a copy.
+    #[serde(default)]
+    pub(super) only_at_home: Vec<String>,
+    /// The buckets that hold copies of other rings.
+    #[serde(default)]
+    pub(super) kept_buckets: Vec<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -28,6 +34,19 @@ pub(super) struct Site {
     pub(super) invited: bool,
     pub(super) allow: String,
     pub(super) rate_kib: u64,
+    /// Whether the owner has set the rate; unknown to older releases.
+    pub(super) has_rate: Option<bool>,
+    /// The link stays within one LAN.
+    pub(super) local: bool,
+    pub(super) router_problem: Option<String>,
+    pub(super) shares_ring: bool,
+    pub(super) left_out: Vec<String>,
+    pub(super) offers_ring: bool,
+    /// This ring's copy of the whole site.
+    pub(super) ring_copy: Option<CopyState>,
+    pub(super) ring_restore: Option<CopyState>,
+    /// The site's copy of this whole ring.
+    pub(super) remote_ring_copy: Option<CopyState>,
     pub(super) serve: bool,
     pub(super) carry: Vec<String>,
     /// What this ring shares with the site.
@@ -58,7 +77,19 @@ pub(super) struct CopyState {
     pub(super) old_bytes: u64,
     pub(super) lacking: u64,
     pub(super) lacking_bytes: u64,
+    pub(super) left_s: Option<u64>,
+    pub(super) limited_by: Option<String>,
     pub(super) held: bool,
+    /// It belongs to a whole ring.
+    pub(super) part: bool,
+    /// The source has been replaced by a new ring.
+    pub(super) earlier_ring: bool,
+    /// The parts of a whole ring that have never been complete.
+    pub(super) waiting_parts: Vec<String>,
+    /// For the restore of a whole ring: the buckets that had to take another name.
+    pub(super) beside: Vec<String>,
+    pub(super) note: Option<String>,
+    pub(super) stopped: bool,
     /// When the copy was last complete, in milliseconds since 1970.
     pub(super) whole_at: Option<u64>,
     pub(super) problem: Option<String>,
@@ -70,10 +101,11 @@ impl Site {
     pub(super) fn command(&self, verb: &str, share: &str, options: &str) -> String {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
         let share = match share.chars().all(is_plain) {
-            true => share.to_owned(),
-            false => format!("'{}'", share.replace('\'', r"'\''")),
+            _ if share == super::EVERYTHING => String::new(),
+            true => format!("{share} "),
+            false => format!("'{}' ", share.replace('\'', r"'\''")),
         };
-        format!("roundel site {verb} {} {share} {options}", self.name)
+        format!("roundel site {verb} {} {share}{options}", self.name)
     }
 }
 
@@ -97,6 +129,21 @@ impl CopyState {
             format_bytes(total),
             percent.unwrap_or(0).min(99),
             counted(self.lacking, self.noun())
+        ))
+    }
+
+    /// Describes the time left and what limits it, while something is lacking.
+    pub(super) fn pace(&self) -> Option<String> {
+        let left = self.left_s.map(|it| {
+            format!(
+                "about {} left, ",
+                format_ms(it.max(1).saturating_mul(1_000))
+            )
+        });
+        Some(format!(
+            "{}limited by {}",
+            left.unwrap_or_default(),
+            self.limited_by.as_ref()?
         ))
     }
 
