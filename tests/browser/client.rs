@@ -15,7 +15,7 @@ use crate::process::DEADLINE;
 use crate::remote::RemoteBoard;
 use roundel_test_support::browser::Browser;
 
-const PASSWORD: &str = "correct horse";
+pub const PASSWORD: &str = "correct horse";
 
 /// Starts a mock of a notification service on this host. It passes on each request.
 fn mock_phone() -> Receiver<String> {

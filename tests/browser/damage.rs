@@ -11,10 +11,16 @@ use crate::remote::RemoteBoard;
 
 /// Backs up one more day, and sends a request for every part. The key file comes last.
 fn damage(root: &Path, options: &str) -> String {
+    let report = if options.contains("DELETE") {
+        "roundel-report.txt"
+    } else {
+        ""
+    };
     let script = format!(
         r#"cd $backup; date +%N >~/own/later; ./run now
-        {{ ./restic -q list packs | sed 's|^..|data/&/&|'; ./restic -q list index | sed 's|^|index/|'
-            ./restic -q list snapshots | sed 's|^|snapshots/|'; echo config
+        {{ ./restic -q list packs | sed 's|^..|data/&/&|'
+            ./restic -q list index | sed 's|^|index/|'
+            ./restic -q list snapshots | sed 's|^|snapshots/|'; echo {report} config
             ./restic -q list keys | sed 's|^|keys/|'; }} >parts
         for part in $(cat parts); do
             curl -fksK login -H x-amz-content-sha256:UNSIGNED-PAYLOAD {options} \
@@ -56,11 +62,12 @@ fn every_day_comes_back_although_the_owner_chooses_an_early_time() {
         browser.wait_for_text("#form[open]", "Warn me");
         browser.click("#form input[type=checkbox]");
         browser.save_form();
-        for options in ["-T parts", "-X DELETE"] {
-            let time_ms = browser.run("return Date.now()");
+        for (options, earlier_ms) in [("-T parts", 0), ("-X DELETE", 86_400_000)] {
+            let time_ms = browser.run(&format!("return Date.now() - {earlier_ms}"));
             browser.go("backups");
             let advice = damage(root, options);
             assert!(advice.contains("choose Undo damage"), "{advice}");
+            browser.wait_for_text("#computer-rows", "Damaged");
             open();
             undo(browser, root, &time_ms);
         }

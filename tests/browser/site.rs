@@ -1,4 +1,5 @@
-//! The Sites view: two rings pair, copy and restore, each through its own page.
+//! The Sites view: two rings pair, and one keeps a single bucket, as for a ring of an earlier
+//! release. `fire` has the copy of a whole ring.
 
 use std::fs;
 use std::path::Path;
@@ -34,7 +35,7 @@ fn open(browser: &Browser, board: &Daemon) {
 }
 
 /// Clicks the button with this accessible name, and waits for the dialog that it opens.
-fn choose(browser: &Browser, name: &str) {
+pub fn choose(browser: &Browser, name: &str) {
     let selector = format!("button[aria-label='{name}']");
     browser.wait(name, &format!("document.querySelector({selector:?})"));
     browser.click(&selector);
@@ -49,7 +50,7 @@ fn set_rate(browser: &Browser, site: &str, rate_kib: &str) {
 }
 
 /// Checks the view on a phone and on the narrowest screen with the views' links at the top.
-fn check_layout(browser: &Browser, name: &str) {
+pub fn check_layout(browser: &Browser, name: &str) {
     browser.run(&axe_source());
     for (width, scheme) in [(360, "dark"), (1_040, "light")] {
         browser.resize(width, 800);
@@ -74,11 +75,11 @@ fn pair_and_share(browser: &Browser, home: &Daemon, aunt: &Daemon) {
     let invitation = browser.text("#notice code");
     browser.click("#notice-close");
     browser.wait_for_text(CARDS, "Invitation not used yet");
-    choose(browser, "Share: aunt");
-    browser.save_form();
+    for share in ["photos", "keys:<img src=x>"] {
+        home.call("set_site", json!({"name": "aunt", "share": share}))
+            .unwrap();
+    }
     browser.wait_for_text(CARDS, "photos");
-    let markup = json!({"name": "aunt", "share": "keys:<img src=x>"});
-    home.call("set_site", markup).unwrap();
 
     open(browser, aunt);
     browser.click("#site-add");
@@ -100,6 +101,10 @@ fn keep_a_copy(browser: &Browser) {
     browser.save_form();
     browser.wait("progress", "document.querySelector('.site progress')");
     browser.wait_for_text(CARDS, "Last complete copy: none yet");
+    browser.wait_for_text(
+        CARDS,
+        "left, limited by the rate of 8 KiB/s in your settings",
+    );
     check_layout(browser, "copying");
     set_rate(browser, "home", "256");
     browser.wait_for_text(CARDS, "Complete: 12 files, 240 kB");
@@ -124,6 +129,7 @@ fn rings_pair_copy_and_restore_from_their_pages() {
         }
         pair_and_share(browser, home, aunt);
         keep_a_copy(browser);
+        let before_ms = browser.run("return Date.now()");
 
         for number in 1..FILES {
             let file = json!({"bucket": "photos", "key": number.to_string()});
@@ -137,12 +143,15 @@ fn rings_pair_copy_and_restore_from_their_pages() {
         browser.wait_for_text(CARDS, "Complete: 1 file, 20 kB");
 
         open(browser, home);
-        browser.wait_for_text(CARDS, "Complete: 1 file, 20 kB");
-        choose(browser, "Restore: aunt");
+        browser.wait_for_text(CARDS, "1 file, 20 kB");
+        choose(browser, "Restore: photos");
         browser.fill("#field-to", "rescued");
-        browser.click("#field-old");
+        browser.run(&format!(
+            "const field = document.querySelector('#field-time'), at = new Date({before_ms});
+             field.step = 'any'; field.valueAsNumber = at - at.getTimezoneOffset() * 60000"
+        ));
         browser.save_form();
-        browser.wait_for_text(CARDS, "Restored: 11 files, 220 kB");
+        browser.wait_for_text(CARDS, "Restored: 12 files, 240 kB");
 
         choose(browser, "Settings: aunt");
         browser.click("#form-remove");

@@ -92,7 +92,8 @@ impl<'a> Node<'a> {
     }
 
     /// Starts a process without waiting until it is ready. The process is killed when the lab is
-    /// dropped. If the lab's directory has a file NAME.toml, that is its configuration.
+    /// dropped. If the lab's directory has a file NAME.toml, that is its configuration. A file
+    /// NAME.code is the owner code on its SD card.
     pub fn spawn(lab: &'a Lab, board: usize, start: StartOptions) -> Self {
         let path = |ending: &str| lab.directory().join(format!("{}.{ending}", start.name));
         let (output, errors) = (path("out"), path("log"));
@@ -103,6 +104,10 @@ impl<'a> Node<'a> {
             .optional("--interface", start.interface)
             .optional("--ring-mode", start.ring_mode)
             .optional("--config", configured)
+            .optional(
+                "--owner-code",
+                Some(path("code")).filter(|path| path.exists()),
+            )
             .command();
         let spawn = move || Process::spawn_with_files(&mut command, &output, &errors);
         let process = lab.board(board).agent().run(spawn);

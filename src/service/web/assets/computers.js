@@ -76,10 +76,11 @@ export async function attempt(label, work) {
 /** @param {Backup} backup */
 function factsOf(backup) {
   const { job, kind, state, every_s: everyS } = backup;
-  const common = { [job ? 'Last good backup' : 'Last backup']: inventory.lastOf(backup), Size: inventory.sizeOf(backup) };
+  const common = { [job ? 'Last good backup' : 'Last backup']: inventory.lastOf(backup), Size: inventory.sizeOf(backup),
+    ...state === 'copy' ? {} : { 'Off-site copy': inventory.offSiteOf(backup) } };
   if (state === 'copy' || state === 'retired') return common;
   const warning = { Warning: everyS ? `After ${duration(everyS * 1000)} without a backup` : 'None if backups stop' };
-  if (!job) return { ...common, ...kind === 'restic' && backup.good_ms ? { Verified: 'Unknown. Renew this backup, and it checks itself.' } : {}, ...warning };
+  if (!job) return { ...common, ...state === 'unverified' ? { Verified: kind === 'job' ? 'Its next run checks it.' : 'Unknown. Renew this backup, and it checks itself.' } : {}, ...warning };
   /** @type {[number, string][]} */
   const counts = [[job.unreadable_folders, 'unreadable folder'], [job.unreadable_files, 'locked file'], [job.linked_folders, 'linked folder']];
   const left = [...job.missing_folders, ...counts.filter(([number]) => number > 0).map(([number, noun]) => many(number, noun))];
@@ -114,7 +115,7 @@ function stepsOf({ kind, state, job, keys, files, needs_sheet: needsSheet }) {
 function rowOf({ backup, facts }) {
   const { bucket, state } = backup;
   const [steps, main] = stepsOf(backup);
-  const notes = [NOTES[state], backup.needs_sheet && 'Its password may be only on that computer. Print the recovery sheet, and confirm that you have it.'];
+  const notes = [NOTES[state], backup.needs_sheet && `${backup.sheet_outdated ? 'Its off-site copies have changed' : 'Its password may be only on that computer'}. Print the recovery sheet, and confirm that you have it.`];
   return make('li', { class: 'card', 'data-tone': inventory.toneOf(backup) || null },
     make('div', { class: 'head' }, make('h3', {}, inventory.titleOf(backup)), inventory.stateOf(backup)),
     make('dl', { class: 'facts' }, ...Object.entries(facts).map(([title, text]) => make('div', {}, make('dt', {}, title), make('dd', {}, text)))),
@@ -172,7 +173,7 @@ export async function repair(bucket) {
   const { job, fault, kind } = await inventory.find(bucket).catch(() => null) ?? {};
   const again = button('Set it up again', () => { byId('notice-close').click(); attempt('Set it up again', () => renew(bucket)); });
   if (!job) {
-    reveal(`Repair ${bucket}`, [kind === 'job' ? `Its files were removed. Bring them back under Files: open ${bucket}, and choose History or Undo damage. Otherwise set it up again, which starts anew.`
+    reveal(`Repair ${bucket}`, [kind === 'job' && fault ? `Its files were removed or overwritten. Bring them back under Files: open ${bucket}, and choose Undo damage. If it has no history, set it up again, which starts anew.`
       : 'Switch that computer or phone on, connect it to your home network, and run its backup program. If this page has set the backup up, you can do that again.', again]);
     return;
   }

@@ -44,18 +44,20 @@ function go(wanted) {
 
 /**
  * @param {import('./retention.js').History} history
- * @param {Partial<import('./dialog.js').Form>} words
+ * @param {{title?: string, word?: string, takesEarlier?: boolean}} options `takesEarlier` reads an earlier time as the history's beginning.
  * @param {(past: Past) => unknown} onPicked
  */
-function pickTime({ oldest_ms: oldestMs }, { title = 'Show the files as they were', word = 'Show' } = {}, onPicked = go) {
+function pickTime({ oldest_ms: oldestMs }, { title = 'Show the files as they were', word = 'Show', takesEarlier = false } = {}, onPicked = go) {
   const proposedMs = past.timeMs ?? Math.min(Date.now(), Math.max(Date.now() - 86400000, oldestMs + 60000));
+  /** @param {string} text The field has no seconds, so the history's first minute means its beginning. */
+  const timeOf = (text) => (takesEarlier || new Date(text).getTime() > oldestMs - 60000 ? Math.max(oldestMs, new Date(text).getTime()) : new Date(text).getTime());
   edit({
     title,
     word,
     fields: [{ name: 'time', label: 'Date and time', type: 'datetime-local', value: new Date(proposedMs - new Date(proposedMs).getTimezoneOffset() * 60000).toISOString().slice(0, 16), hint: `History reaches back to ${moment(oldestMs + 999)}.` },
-      { name: 'isPartial', label: 'Show what is left of that time', type: 'checkbox', when: ({ time }) => new Date(time).getTime() < oldestMs }],
+      { name: 'isPartial', label: 'Show what is left of that time', type: 'checkbox', when: ({ time }) => timeOf(time) < oldestMs }],
     async submit({ time, isPartial }) {
-      const timeMs = new Date(time).getTime();
+      const timeMs = timeOf(time);
       if (!(timeMs >= (isPartial ? 1 : oldestMs) && timeMs <= Date.now())) throw new Failure(`Choose a time between ${moment(oldestMs + 999)} and now.`);
       onPicked({ timeMs, isPartial: timeMs < oldestMs });
     },
@@ -149,7 +151,7 @@ export function show(folder, isBackup) {
   const configure = () => retention.configure(bucket, () => reload(false));
   render(byId('file-past'), [folder, past, history?.oldest_ms, owner.rules(), isBackup], () => (bucket === '' ? [] : [
     ...!history || isShown() ? [] : !isBackup ? [button('History', () => go({ isTrash: true }))]
-      : [button('Undo damage…', () => pickTime(history, { title: 'When was the backup last intact?', word: 'Continue' }, (time) => { undo.restore(folder, time); })),
+      : [button('Undo damage…', () => pickTime(history, { title: 'When was the backup last intact?', word: 'Continue', takesEarlier: true }, (time) => { undo.restore(folder, time); })),
         ...owner.rules() ? [button('How long to keep…', configure), button('Empty the history…', () => undo.purge(bucket))] : []],
     !history && owner.rules() && button('Keep history…', configure),
   ]));

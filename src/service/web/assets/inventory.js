@@ -26,6 +26,9 @@ import { ago, bytes, icon, make, many } from './word.js';
  * @property {?number} bytes
  * @property {?number} every_s
  * @property {boolean} needs_sheet
+ * @property {boolean} sheet_outdated
+ * @property {?string} site The ring for which a copy is kept.
+ * @property {{site: string, state: 'copied' | 'lacking' | 'unknown', whole_ms?: number}[]} off_site
  * @property {Key[]} keys
  * @property {?Job} job
  */
@@ -51,10 +54,14 @@ export const toneOf = ({ state }) => TONES[state] ?? 'bad';
 export const titleOf = ({ bucket, computer }) => (computer ? `${bucket} (${computer})` : bucket);
 
 /** @param {Backup} backup */
-export const lastOf = ({ good_ms: goodMs }) => (goodMs ? ago(goodMs) : 'None yet');
+export const lastOf = ({ good_ms: goodMs, kind, job }) => (goodMs ? ago(goodMs) : kind === 'job' && !job ? 'Unknown' : 'None yet');
 
 /** @param {Backup} backup */
 export const sizeOf = ({ files, bytes: size }) => (size === null ? 'Unknown' : `${bytes(size)}${files === null ? '' : ` in ${many(files, 'file')}`}`);
+
+/** @param {Backup} backup */
+export const offSiteOf = ({ off_site: all }) => all.filter((it) => it.state !== 'lacking')
+  .map((it) => `At ${it.site}, ${it.whole_ms ? ago(it.whole_ms) : 'not known without a link'}`).join('; ') || 'Only at home';
 
 /** @param {Backup} backup */
 export function stateOf(backup) {

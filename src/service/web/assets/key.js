@@ -81,6 +81,7 @@ export function findings(node, alerts) {
       + `page of that ring. Its id starts with ${grouped(node.hash.slice(0, 8))}.`,
     ...near.slice(0, 1).map(({ addr, port }) => ['Open that ring', () => location.assign(
       `http://${addr.includes(':') ? `[${addr}]` : addr}:${port}/presentation`)])]);
+    rows.push(['warn', 'If this board is for another home, do not accept it', 'With a password of its own, it can keep an off-site copy of that ring.', ['Set it up for another home', owner.enter]]);
   } else if (session.access === 'provisional') {
     // A process on the board needs no password. Everyone else is guided by the set-up.
     rows.push(['warn', 'This ring trusts everyone on this network until you confirm it', '',

@@ -96,6 +96,7 @@ const repairBackup = ({ subject: bucket, kind }) => [['Repair…', () => compute
 const meetRing = ({ subject, details: { address, join } = {} }) => [
   ...join ? [/** @type {Action} */ (['Join them…', () => key.join(join)])] : [],
   [`Open ${named(subject)}`, () => location.assign(`http://${address}/presentation`)],
+  ['One is for another home', () => router.go('sites')],
   confirmed('Keep them apart', 'This ring no longer reports the other rings that it sees now. They share no data.', () => call('_keep_apart', {}))];
 
 /** @type {(alert: Alert) => Action[]} */

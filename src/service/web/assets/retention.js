@@ -28,7 +28,7 @@ import * as owner from './owner.js';
 
 const DAY_S = 86400;
 const KEEP_S = 30 * DAY_S;
-const UPGRADE = 'Afterwards, the boards cannot go back to an old version of roundel that lacks it.';
+export const UPGRADE = 'Afterwards, the boards cannot go back to an old version of roundel that lacks it.';
 /** @type {?{raised: boolean, default_keep_s: ?number, buckets: History[]}} Null for a reader who may not write. */
 let state = null;
 

@@ -44,6 +44,9 @@ function showSheet(bucket, backup, variables) {
     make('h3', {}, 'Get your files back'),
     make('ol', {}, ...[`At home, on any phone or computer, go to \`https://${access.host()}\`, or else to \`roundel.local\`. Log in.`,
       `Under Backups, find \`${bucket}\`, and choose Open.`, 'Type the password above. Choose a day, and download a file, a folder or everything.'].map((it) => make('li', {}, ...quoted(it)))),
+    ...(backup?.off_site ?? []).flatMap(({ site }) => [make('h3', {}, `After a fire or a theft: the copy at ${site}`),
+      make('p', { class: 'blank' }, 'Where it is, and the password of its page:'),
+      paragraph(`On the network there, go to \`roundel.local\` and log in. Under Backups, choose Open on the one that ends in \`${bucket}\`. To get everything back, set up a new ring. Choose Invite a site under Sites on its page, Pair again on the page of ${site}, and then Restore everything.`)]),
     make('div', { id: 'sheet-commands' },
       paragraph(`The computer keeps the password in \`roundel/backups/${backup?.state === 'copy' ? 'NAME' : bucket}/password\`, below \`~/.config\` or \`%LOCALAPPDATA%\`.`),
       make('h3', {}, 'If the page cannot open it'),
@@ -51,9 +54,9 @@ function showSheet(bucket, backup, variables) {
       commands(...assignments('linux', variables), MARK_SH, `restic --insecure-tls ${restore}`),
       paragraph('On Windows, in PowerShell. There the program may be called `restic_VERSION_windows_amd64.exe`, and an error about a timestamp does no harm:'),
       commands(...assignments('windows', variables), MARK_PS, `restic --insecure-tls ${restore}`),
-      paragraph('Your files appear in the folder `restored`, which is not backed up. For an earlier day, or if files are missing, run `restic --insecure-tls --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, get a new sheet under Backups.'),
+      paragraph('Your files appear in the folder `restored`, which is not backed up. Move what you need out of it, but not `CACHEDIR.TAG`, and then delete it: another restore overwrites it. For an earlier day, or if files are missing, run `restic --insecure-tls --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, get a new sheet under Backups.'),
       make('h3', {}, 'If only a disk is left'),
-      paragraph('Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. `lsblk` shows its largest partition, here `sdb1`:'),
+      paragraph(`Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. ${backup?.off_site.length ? `On the disk of the off-site copy, the backup has your ring’s name before its own, as in \`home.${bucket}\`. ` : ''}\`lsblk\` shows its largest partition, here \`sdb1\`:`),
       commands('sudo mount -o ro /dev/sdb1 /mnt', `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', MARK_SH, `restic -r saved/files/${bucket} ${restore}`)));
   // During the set-up, the job has not reported yet.
   byId('sheet-question').hidden = !backup || !(backup.needs_sheet || (!backup.job && backup.state === 'waiting'));

@@ -1,13 +1,14 @@
-// The dialogs of the Sites view. The view reloads when one of them closes.
+// The dialogs of the Sites view for pairing and settings. The view reloads when one of them closes.
 
 import { Failure, call } from './wire.js';
-import { duration, keyText } from './word.js';
-import { byId, copyable } from './dom.js';
+import { duration } from './word.js';
+import { copyable } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 
 /**
  * @typedef {object} Copy A copy or a restore, as `get_sites` describes it.
- * @property {string} share
+ * @property {string} share `*` for a whole ring.
+ * @property {boolean} [part] It belongs to a whole ring.
  * @property {?string} [bucket]
  * @property {boolean} restore
  * @property {boolean} done
@@ -19,7 +20,15 @@ import { ask, edit, reveal } from './dialog.js';
  * @property {number} old_bytes
  * @property {number} lacking
  * @property {number} lacking_bytes
+ * @property {?number} left_s
+ * @property {?string} limited_by
  * @property {boolean} held
+ * @property {boolean} earlier_ring Its source has been replaced by a new ring.
+ * @property {string[]} [held_parts]
+ * @property {string[]} [waiting_parts]
+ * @property {string[]} [beside] The buckets that a restore had to give another name.
+ * @property {boolean} [stopped]
+ * @property {?string} [note]
  * @property {number} [missing]
  * @property {?number} whole_at
  * @property {?string} problem
@@ -33,6 +42,15 @@ import { ask, edit, reveal } from './dialog.js';
  * @property {?string} through
  * @property {string} allow
  * @property {number} rate_kib
+ * @property {boolean} has_rate
+ * @property {boolean} local The link stays within this network.
+ * @property {?string} router_problem
+ * @property {boolean} shares_ring
+ * @property {string[]} left_out
+ * @property {boolean} offers_ring
+ * @property {?Copy} ring_copy
+ * @property {?Copy} ring_restore
+ * @property {?Copy} remote_ring_copy
  * @property {boolean} serve
  * @property {boolean} map_port
  * @property {string[]} carry
@@ -41,11 +59,9 @@ import { ask, edit, reveal } from './dialog.js';
  * @property {Copy[]} copies
  * @property {Copy[]} remote_copies
  * @property {?string} problem
- * @typedef {{port: number, sites: Site[]}} State
+ * @typedef {{port: number, sites: Site[], only_at_home?: string[]}} State
  */
 
-const GIGABYTE = 1e9;
-const KEYS = 'keys:';
 const NAME_HINT = 'Up to 16 lower-case letters, digits and hyphens, such as `aunt`.';
 /** The scopes that a site's calls can have, with their labels. */
 export const RIGHTS = [['none', 'Only copy what is shared'], ['read', 'Also read this ring'],
@@ -58,12 +74,6 @@ export const RIGHTS = [['none', 'Only copy what is shared'], ['read', 'Also read
  */
 const mapping = (site, when) => ({ name: 'isMapped', label: 'Ask my router to open the port (UPnP)', type: 'checkbox', value: site?.map_port, when });
 
-/** @param {string} share */
-export const isKeys = (share) => share.startsWith(KEYS);
-
-/** @param {string} share */
-export const shareText = (share) => keyText(share, 60);
-
 /** @param {string} text */
 const listOf = (text) => text.split(',').map((it) => it.trim()).filter(Boolean);
 
@@ -71,7 +81,7 @@ const listOf = (text) => text.split(',').map((it) => it.trim()).filter(Boolean);
  * @param {string} text
  * @param {string} what
  */
-function positive(text, what) {
+export function positive(text, what) {
   const number = Number(text.replace(/,(\d{1,2})$/, '.$1'));
   if (number > 0 && Number.isFinite(number)) return number;
   throw new Failure(`Enter ${what} as a number above zero.`);
@@ -93,19 +103,20 @@ export function invite({ port, sites }, site) {
         isOptional: true, when: () => servers.length > 0,
         options: [['', 'To this ring directly'], ...servers.map((it) => [it.name, `Through ${it.name}, which must serve this ring`])] },
       { name: 'reach', label: 'Address of your home on the internet', value: site?.reach.join(', '), when: (values) => !values.through,
-        hint: `Such as \`home.example.net\`, with \`:PORT\` if needed. Your router must forward it to TCP port ${port} of this board.` },
+        hint: `A name such as \`smith.duckdns.org\`, which stays the same when your provider changes your address. Get one under Dynamic DNS in your router’s settings. Your router must forward TCP port ${port} to this board.` },
       mapping(site, (values) => !values.through),
+      { name: 'isNearby', label: 'The other board is here now, and moves after the first copy', type: 'checkbox', value: !site || site.local, when: (values) => !values.through },
       { name: 'as', label: 'This ring’s name at the other side', spelling: 'bucket', isOptional: true, hint: 'If empty, the cluster name or `home`.' }],
-    async submit({ name, through, reach, as, isMapped }) {
+    async submit({ name, through, reach, as, isMapped, isNearby }) {
       if (!site && sites.some((it) => it.paired && it.name === name.trim())) {
         throw new Failure('A site has this name already. Choose another, or use “Pair again” beside that site.');
       }
-      const way = through ? { through } : { reach: listOf(reach), map_port: isMapped };
+      const way = through ? { through } : { reach: listOf(reach), map_port: isMapped, nearby: isNearby };
       const made = await call('_invite_site', { name: name.trim(), ...way, as: as.trim() || undefined });
       reveal(`Invitation for ${made.name}`, [
         `Copy it now, and send it privately. It works once, within ${duration(made.expires_s * 1000)}.`,
         copyable(made.invitation),
-        'The other owner chooses “Paste an invitation” under Sites.',
+        'On the other ring’s page, choose “Paste an invitation” under Sites.',
         ...(through || isMapped ? [] : [`In your router, forward TCP port ${port} to this board. Never forward the port of this page.`])]);
     },
   });
@@ -120,7 +131,7 @@ export function add(site) {
       { name: 'invitation', label: 'Invitation', type: 'lines', hint: 'It begins with `roundel-site-1:`. Pairing can take 20 seconds.' },
       { name: 'name', label: 'Your name for the other ring', spelling: 'bucket', value: site?.name, isFixed: Boolean(site), isOptional: true,
         hint: site ? 'The ring that made the invitation gets this site’s rights, and can read its copies.'
-          : 'If empty, the name in the invitation. With the name of an existing site, it replaces that site.' }],
+          : 'If empty, the name in the invitation. For the new ring of a site that you know, choose “Pair again” beside that site instead.' }],
     submit: ({ invitation, name }) => call('_add_site', { invitation, name: name.trim() || undefined }),
   });
 }
@@ -134,104 +145,19 @@ export function configure(site) {
     fields: [
       { name: 'allow', label: `${name} may`, options: RIGHTS, value: site.allow },
       mapping(site, () => site.invited && !site.through),
-      { name: 'rate', label: 'Rate of copies, in KiB per second', value: site.rate_kib,
-        hint: '256 is about 2 Mbit/s, or 22 GB a day. The lower rate of both sides applies.' },
+      { name: 'rate', label: 'Rate of copies, in KiB per second', value: site.has_rate ? site.rate_kib : '', isOptional: true,
+        hint: 'If empty, your data leaves at 256, which is 2 Mbit/s or 22 GB a day, and a restore or a copy within your home has no limit. The lower rate of both sides applies.' },
       { name: 'reach', label: 'Its addresses', value: site.reach.join(', '), when: () => canDial, hint: 'Separated by commas.' },
       { name: 'carry', label: 'ZRE groups whose shouts cross the link', value: site.carry.join(', '), isOptional: true,
         hint: 'Separated by commas. Both sides must name a group.' },
       { name: 'serve', label: 'Let it meet its own sites through this ring', type: 'checkbox', value: site.serve }],
     submit: ({ allow, rate, reach, carry, serve, isMapped }) => call('_set_site', {
       map_port: site.invited && !site.through ? isMapped : undefined,
-      name, allow, serve, rate_kib: Math.round(positive(rate, 'the rate')), reach: canDial ? listOf(reach) : undefined,
+      name, allow, serve, rate_kib: rate.trim() ? Math.ceil(positive(rate, 'the rate')) : 0, reach: canDial ? listOf(reach) : undefined,
       // A group that was set elsewhere may have a comma in its name.
       carry: carry === site.carry.join(', ') ? undefined : listOf(carry),
     }),
     remove: () => ask(`Remove ${name}?`, ['The link ends, and neither side’s copies are updated any more. They stay, as ordinary buckets.'],
       'Remove', () => call('_remove_site', { name })),
   });
-}
-
-/** @param {Site} site */
-export async function share({ name, shares }) {
-  /** @type {{name: string}[]} Without the list, the form asks for a bucket's name. */
-  const all = await call('_list_objects', {}).then((it) => it.buckets, () => []);
-  const buckets = all.filter((it) => !shares.includes(it.name)).map((it) => [it.name, it.name]);
-  const hint = `${name} can read all of it, and change none of it. Its owner then chooses to keep a copy.`;
-  edit({
-    title: `Share with ${name}`,
-    word: 'Share',
-    fields: [
-      { name: 'kind', label: 'What', options: [['bucket', 'The files of a bucket'], ['keys', 'The keys with a prefix']] },
-      { name: 'bucket', label: 'Bucket', options: buckets.length ? buckets : undefined, hint, when: (values) => values.kind === 'bucket' },
-      { name: 'prefix', label: 'Prefix', hint, when: (values) => values.kind === 'keys' }],
-    submit: ({ kind, bucket, prefix }) => call('_set_site', { name, share: kind === 'keys' ? KEYS + prefix : bucket.trim() }),
-  });
-}
-
-/**
- * @param {string} name
- * @param {string} unshare
- */
-export const withdraw = (name, unshare) => ask(`Stop sharing ${shareText(unshare)}?`,
-  [`${name} keeps what it has copied, but gets no more changes.`], 'Stop sharing', () => call('_set_site', { name, unshare }));
-
-/**
- * Starts a copy, or changes `copy`.
- * @param {string} site
- * @param {string} share
- * @param {Copy} [copy]
- */
-export function keep(site, share, copy) {
-  edit({
-    title: copy ? `Copy of ${shareText(share)}` : `Keep a copy of ${shareText(share)}`,
-    word: copy ? 'Save' : 'Keep a copy',
-    fields: [
-      { name: 'max', label: 'Size limit, in GB', value: copy && copy.max_bytes / GIGABYTE, hint: 'Copying pauses at this size. Old files count too.' },
-      { name: 'days', label: 'Days to keep removed and replaced files', value: copy?.keep_days ?? 30,
-        hint: copy && `Saving also continues a copy that stopped because ${site} is now a new ring.` },
-      { name: 'bucket', label: 'Bucket for the copy', spelling: 'bucket', isOptional: true, when: () => !copy, hint: 'If empty, it is named after the site and the share.' }],
-    submit: ({ max, days, bucket }) => call('_set_copy', {
-      site, share, max_bytes: Math.round(positive(max, 'the size limit') * GIGABYTE),
-      keep_days: Math.round(positive(days, 'the days')), bucket: bucket.trim() || undefined,
-    }),
-  });
-}
-
-/**
- * @param {string} site
- * @param {Copy} copy
- */
-export const acceptRemovals = (site, { share, keep_days: days }) => ask('Accept the removals?', [
-  `Much of ${shareText(share)} was removed or replaced at ${site}. Ask its owner first: malware or a mistake looks the same.`,
-  `The earlier files are then deleted after ${duration(days * 86400000)}.`,
-], 'Accept removals', () => call('_set_copy', { site, share, accept_removals: true }), ['This is normal…', () => ask('Is this normal?', [
-  'This accepts the change, and all later ones like it. Choose it for a program that replaces its files regularly. A clearly larger change is still reported.',
-], 'This is normal', () => call('_set_copy', { site, share, normal: true }))]);
-
-/**
- * @param {string} site
- * @param {Copy} copy
- */
-export const stop = (site, { share, restore: isRestore }) => ask(`Stop ${isRestore ? 'restoring' : 'copying'} ${shareText(share)}?`,
-  ['What has arrived stays here, but is no longer updated.'], 'Stop', () => call(isRestore ? '_restore_copy' : '_set_copy', { site, share, stop: true }));
-
-/**
- * @param {string} site
- * @param {string} proposed The share that the form proposes.
- */
-export function restore(site, proposed) {
-  edit({
-    title: `Restore from ${site}`,
-    word: 'Restore',
-    fields: [
-      { name: 'share', label: 'What this ring shared', value: proposed, hint: 'The name of a bucket, or `keys:PREFIX`.' },
-      { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.' },
-      { name: 'old', label: 'Restore the removed and replaced files instead', type: 'checkbox', hint: 'After an attack, these include the originals, in folders that end in .before.' },
-      { name: 'time', label: 'As it was at', type: 'datetime-local', isOptional: true, when: ({ old }) => !old, hint: 'If empty, the latest copy. An earlier one needs history at that site.' },
-      { name: 'partial', label: 'Take what is left, if that time has partly expired', type: 'checkbox', when: ({ old, time }) => !old && time !== '' }],
-    submit: ({ share: name, to, old, time, partial }) => call('_restore_copy', {
-      site, share: name, to: to.trim() || undefined, old: old || undefined, ...(time && !old ? { as_of: new Date(time).getTime(), partial } : {}),
-    }),
-  });
-  if (proposed) byId('field-to').focus();
 }

@@ -3,6 +3,7 @@
 import { Failure, call } from './wire.js';
 import { bytes, duration, icon, make, many, moment } from './word.js';
 import { button, byId, quoted, render, report } from './dom.js';
+import * as copying from './site-copy.js';
 import * as form from './site-form.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
@@ -15,6 +16,7 @@ import * as router from './router.js';
  * @property {Copy} [copy]
  * @property {string} note
  * @property {import('./dom.js').Action[]} actions
+ * @property {string} [main] The label of the action that is due.
  */
 
 /** Each request makes the board ask all other boards. */
@@ -23,8 +25,12 @@ const REFRESH_MS = 2500;
 const SHAPES = { good: 'circle', change: 'triangle', warn: 'diamond', bad: 'cross' };
 const ACCEPT = 'Accept removals…';
 const KEEP = 'Keep a copy…';
+const SHARE = 'Copy everything…';
+const RESTORE = 'Restore everything…';
 /** @type {import('./site-form.js').State} */
 let state = { port: 38480, sites: [] };
+/** @type {Map<string, () => unknown>} The latest action of each button, which outlives the state that it was made from. */
+const current = new Map();
 let requested = 0;
 let answered = 0;
 
@@ -58,17 +64,19 @@ export async function load() {
 function show() {
   const names = state.sites.map((it) => it.name);
   render(byId('site-cards'), names, () => names.map(card));
+  report('site-home', state.only_at_home?.length ? `Only at home: ${state.only_at_home.join(', ')}` : '');
   for (const site of state.sites) {
     const id = `site-of-${site.name}`;
     const [tone, text] = linkOf(site);
     render(byId(`${id}_link`), text, () => [icon(SHAPES[tone], tone), text]);
     const rights = form.RIGHTS.find(([scope]) => scope === site.allow)?.[1] ?? site.allow;
-    const summary = [`May ${rights.toLowerCase()}`, `up to ${site.rate_kib} KiB/s`, site.through && `through ${site.through}`];
-    render(byId(`${id}_state`), [summary, site.problem],
+    const summary = [`May ${rights.toLowerCase()}`, site.has_rate && `up to ${site.rate_kib} KiB/s`, site.local && 'on this network now', site.through && `through ${site.through}`];
+    render(byId(`${id}_state`), [summary, site.problem, site.router_problem],
       () => [make('p', { class: 'quiet' }, summary.filter(Boolean).join(' · ')),
-        site.paired ? fault(site.problem) : make('p', { class: 'quiet' }, ...quoted(site.problem ?? ''))]);
-    showRows(`${id}_out`, outgoing(site), `Nothing is shared with ${site.name} yet.`);
-    showRows(`${id}_in`, incoming(site), site.linked ? `${site.name} shares nothing yet.` : 'Its offers are shown while there is a link.');
+        site.paired ? fault(site.problem) : make('p', { class: 'quiet' }, ...quoted(site.problem ?? '')),
+        site.local && fault(site.router_problem && `Before it moves: ${site.router_problem}`)]);
+    showRows(`${id}_out`, [...ringThere(site), ...outgoing(site), ...restores(site)], '');
+    showRows(`${id}_in`, incoming(site), site.linked ? `Nothing. To keep a copy of ${site.name} here, choose “Copy everything” on its page first.` : 'Its offers are shown while there is a link.');
   }
 }
 
@@ -78,17 +86,14 @@ function card(name) {
   /** @type {(label: string, action: (site: Site) => unknown, style: ?string) => HTMLElement} */
   const act = (label, action, style) => button(label, () => state.sites.filter((it) => it.name === name).forEach(action),
     style, `${label.replace('…', '')}: ${name}`);
-  /** @type {(title: string, part: string, ...more: HTMLElement[]) => HTMLElement} */
-  const column = (title, part, ...more) => make('div', {}, make('h3', {}, title), make('ul', { class: 'list', id: `${id}_${part}` }), ...more);
+  /** @type {(title: string, part: string) => HTMLElement} */
+  const column = (title, part) => make('div', {}, make('h3', {}, title), make('ul', { class: 'list', id: `${id}_${part}` }));
   return make('section', { class: 'card site', id, 'aria-labelledby': `${id}_title` },
     make('div', { class: 'head' }, make('h2', { id: `${id}_title` }, name), make('p', { class: 'state', id: `${id}_link`, role: 'status' })),
     make('div', { id: `${id}_state` }),
     make('div', { class: 'pager' }, act('Settings…', form.configure, 'plain'),
       act('Pair again…', (site) => (site.invited ? form.invite(state, site) : form.add(site)), 'plain')),
-    make('div', { class: 'columns even' },
-      column('Your data there', 'out', make('div', { class: 'pager' }, act('Share…', form.share, null),
-        act('Restore…', (site) => form.restore(name, site.remote_copies[0]?.share ?? ''), 'plain'))),
-      column('Its data here', 'in')));
+    make('div', { class: 'columns even' }, column('Your data there', 'out'), column('Its data here', 'in')));
 }
 
 /**
@@ -107,26 +112,67 @@ const ago = (ms) => (ms < 60000 ? 'just now' : `${duration(ms - (ms % 60000))} a
 /** @param {?string} problem */
 const fault = (problem) => (problem ? make('p', { class: 'fault' }, ...quoted(problem)) : null);
 
+/** @type {(title: string, names: string[]) => string} */
+const listed = (title, names) => (names.length ? `${title} ${names.map(copying.shareText).join(', ')}.` : '');
+
+/** @type {(copies: Copy[]) => string[]} */
+const partsOf = (copies) => copies.filter((it) => it.part && !it.restore && !copying.isKeys(it.share)).map((it) => it.bucket ?? it.share);
+
 /**
- * Returns the rows of this ring's shares, of the site's copies of them, and of restores.
+ * Returns the row of the site's copy of this whole ring, or of the offer to make one.
  * @param {Site} site
  * @returns {Row[]}
  */
-function outgoing({ name, linked, shares, copies, remote_copies: remote }) {
-  /** @type {Row[]} */
-  const rows = [...new Set([...shares, ...remote.map((it) => it.share)])].map((share) => {
-    const copy = remote.find((it) => it.share === share);
-    const title = form.shareText(share);
-    if (!shares.includes(share)) return { title, copy, note: 'Not shared now, so this copy is not updated.', actions: [] };
+function ringThere(site) {
+  const { name, linked, shares_ring: isShared, remote_ring_copy: copy, ring_restore: restore } = site;
+  const [title, isRestoring] = [copying.shareText(copying.EVERYTHING), restore?.done === false];
+  const share = () => copying.shareRing(site).catch((error) => report('site-fault', error.message));
+  /** @type {import('./dom.js').Action[]} */
+  const sharing = isShared ? [['Leave out…', share], ['Stop…', () => copying.withdraw(name, copying.EVERYTHING)]] : copy?.earlier_ring && !restore?.done ? [] : [[SHARE, share]];
+  if (!copy) {
+    const missing = linked ? `Now choose “Keep a copy” under Sites on the page of ${name}.` : 'Its copy is shown while there is a link.';
+    return [{ title, note: isShared ? missing : `Every backup and bucket, also later ones, can be kept at ${name}.`, actions: sharing, main: site.offers_ring || site.ring_copy ? undefined : SHARE }];
+  }
+  /** @type {import('./dom.js').Action[]} */
+  const restoring = isRestoring ? [] : [[RESTORE, () => copying.restoreRing(name, copy)], ['Restore one bucket…', () => copying.restoreOne(site)]];
+  const kept = partsOf(site.remote_copies).filter((it) => !site.left_out.includes(it));
+  const note = `${listed('It has', kept)} ${listed('Left out:', site.left_out)}`.trim();
+  return [{ title, copy, note, actions: [...restoring, ...sharing], main: copy.earlier_ring ? RESTORE : SHARE }];
+}
+
+/**
+ * Returns the rows of this ring's single shares, and of the site's copies of them.
+ * @param {Site} site
+ * @returns {Row[]}
+ */
+function outgoing(site) {
+  const { name, linked, shares, remote_copies: remote } = site;
+  return [...new Set(site.remote_ring_copy ? [] : [...shares, ...remote.map((it) => it.share)])].map((share) => {
+    const [copy, isShared] = [remote.find((it) => it.share === share), shares.includes(share)];
     const missing = linked ? `Shared, but the owner of ${name} has not chosen to keep a copy yet.` : 'Shared. Its copy is shown while there is a link.';
-    return { title, copy, note: copy ? '' : missing, actions: [['Stop sharing…', () => form.withdraw(name, share)]] };
+    /** @type {import('./dom.js').Action[]} */
+    const actions = copy ? [['Restore…', () => copying.restoreOne({ ...site, remote_copies: [copy] })]] : [];
+    if (isShared) actions.push(['Stop sharing…', () => copying.withdraw(name, share)]);
+    return { title: copying.shareText(share), copy, note: !copy ? missing : isShared || site.shares_ring ? '' : 'Not shared now, so this copy is not updated.', actions };
   });
-  return rows.concat(copies.filter((it) => it.restore).map((copy) => ({
-    title: `Restore of ${form.shareText(copy.share)}`,
-    copy,
-    note: copy.bucket ? `Into the bucket ${copy.bucket}.` : '',
-    actions: [copy.done ? ['Dismiss', () => change(name, copy, { stop: true })] : ['Stop…', () => form.stop(name, copy)]],
-  })));
+}
+
+/**
+ * @param {Site} site
+ * @returns {Row[]}
+ */
+function restores({ name, copies, ring_restore: whole }) {
+  return [...whole ? [whole] : [], ...copies.filter((it) => it.restore && !it.part)].map((copy) => {
+    const next = copy === whole && copy.done && 'Under Backups, set up each computer and phone again if it has stopped.';
+    /** @type {import('./dom.js').Action[]} */
+    const resume = copy.stopped ? [['Continue', () => change(name, copy, {})]] : [];
+    return {
+      title: `Restore of ${copy === whole ? 'everything' : copying.shareText(copy.share)}`,
+      copy,
+      note: [copy.bucket && `Into the bucket ${copy.bucket}.`, listed('Beside your files:', copy.beside ?? []), copy.note, next].filter(Boolean).join(' '),
+      actions: [...resume, copy.done || copy.stopped ? ['Dismiss', () => change(name, copy, { stop: true })] : ['Stop…', () => copying.stop(name, copy)]],
+    };
+  });
 }
 
 /**
@@ -134,18 +180,25 @@ function outgoing({ name, linked, shares, copies, remote_copies: remote }) {
  * @param {Site} site
  * @returns {Row[]}
  */
-function incoming({ name, offered, copies }) {
-  const kept = copies.filter((it) => !it.restore);
+function incoming({ name, offered, copies, offers_ring: offersRing, ring_copy: whole }) {
+  const kept = [...whole ? [whole] : [], ...copies.filter((it) => !it.restore && !it.part)];
+  // One change may be meant and another an attack, so each gets an answer of its own.
+  const held = (whole?.held_parts?.length ?? 0) > 1 ? copies.filter((it) => it.part && it.held) : [];
   /** @type {Row[]} */
   const rows = kept.map((copy) => ({
-    title: form.shareText(copy.share),
+    title: copying.shareText(copy.share),
     copy,
-    note: `In the bucket ${copy.bucket} · limit ${bytes(copy.max_bytes)} · ${bytes(copy.old_bytes)} of old files`,
-    actions: [copy.held ? [ACCEPT, () => form.acceptRemovals(name, copy)] : ['Copy now', () => change(name, copy, { now: true })],
-      ['Change…', () => form.keep(name, copy.share, copy)], ['Stop…', () => form.stop(name, copy)]],
+    note: `Limit ${bytes(copy.max_bytes)}, with ${bytes(copy.old_bytes)} of old files. ${listed('In', copy.bucket ? [copy.bucket] : partsOf(copies))}`,
+    actions: [copy.held && !(copy === whole && held.length) ? [ACCEPT, () => copying.acceptRemovals(name, copy)] : ['Copy now', () => change(name, copy, { now: true })],
+      ['Change…', () => copying.keep(name, copy.share, copy)], ['Stop…', () => copying.stop(name, copy)]],
+    main: ACCEPT,
   }));
-  return rows.concat(offered.filter((share) => !kept.some((it) => it.share === share)).map((share) => ({
-    title: form.shareText(share), note: 'Offered, but not kept here.', actions: [[KEEP, () => form.keep(name, share)]],
+  for (const copy of held) {
+    rows.push({ title: copying.shareText(copy.share), copy: { ...copy, problem: null }, note: '', actions: [[ACCEPT, () => copying.acceptRemovals(name, copy)]], main: ACCEPT });
+  }
+  const offers = offersRing ? [copying.EVERYTHING] : whole ? [] : offered;
+  return rows.concat(offers.filter((share) => !kept.some((it) => it.share === share)).map((share) => ({
+    title: copying.shareText(share), note: 'Offered, but not kept here.', actions: [[KEEP, () => copying.keep(name, share)]], main: KEEP,
   })));
 }
 
@@ -167,12 +220,13 @@ function showRows(id, rows, empty) {
   const list = byId(id);
   render(list, rows.length ? rows.map((it) => it.title) : empty, () => (rows.length === 0 ? [make('li', { class: 'quiet' }, empty)]
     : rows.map(({ title }) => make('li', {}, make('b', {}, title), make('div', {}), make('div', { class: 'pager' })))));
-  rows.forEach(({ title, copy, note, actions }, at) => {
+  rows.forEach(({ title, copy, note, actions, main }, at) => {
     const [, details, buttons] = list.children[at].children;
     render(details, [copy, note, Math.floor(Date.now() / 60000)], () => [...(copy ? progressOf(copy, title) : []),
       note !== '' && make('p', { class: 'quiet' }, note), fault(copy?.problem ?? null)]);
-    render(buttons, [actions, copy?.share, copy?.bucket, copy?.max_bytes, copy?.keep_days], () => actions.map(([label, action]) => button(
-      label, action, label === ACCEPT || label === KEEP ? 'strong' : 'plain', `${label.replace('…', '')}: ${title}`)));
+    for (const [label, action] of actions) current.set(`${id}/${at}/${label}`, action);
+    render(buttons, [actions, main], () => actions.map(([label]) => button(
+      label, () => current.get(`${id}/${at}/${label}`)?.(), label === main ? 'strong' : 'plain', `${label.replace('…', '')}: ${title}`)));
   });
 }
 
@@ -182,8 +236,10 @@ function showRows(id, rows, empty) {
  */
 function stateOf(copy) {
   if (copy.done) return copy.missing ? ['bad', 'Restored in part'] : ['good', 'Restored'];
+  if (copy.stopped) return ['warn', 'Stopped'];
+  if (copy.earlier_ring) return ['warn', 'Of the earlier ring'];
   if (copy.held) return ['bad', 'Held'];
-  if (copy.running) return ['change', 'Copying'];
+  if (copy.running || copy.limited_by) return ['change', copy.restore ? 'Restoring' : 'Copying'];
   if (copy.problem) return ['bad', 'Needs attention'];
   return copy.lacking > 0 || !copy.whole_at ? ['warn', 'Waiting'] : ['good', 'Complete'];
 }
@@ -194,12 +250,14 @@ function stateOf(copy) {
  */
 function progressOf(copy, title) {
   const [tone, word] = stateOf(copy);
-  const noun = form.isKeys(copy.share) ? 'key' : 'file';
+  const noun = copying.isKeys(copy.share) ? 'key' : 'file';
   const total = copy.bytes + copy.lacking_bytes;
   const amount = copy.lacking > 0 ? `${bytes(copy.bytes)} of ${bytes(total)}, ${many(copy.lacking, noun)} to go`
     : `${many(copy.objects, noun)}, ${bytes(copy.bytes)}`;
-  const last = copy.whole_at ? `${moment(copy.whole_at).slice(0, -3)}, ${ago(Date.now() - copy.whole_at)}` : 'none yet';
-  return [make('p', { class: 'fact' }, icon(SHAPES[tone], tone), copy.done && !copy.objects ? word : `${word}: ${amount}`),
+  const last = copy.whole_at ? `${moment(copy.whole_at).slice(0, -3)}, ${ago(Date.now() - copy.whole_at)}` : `none yet${copy.objects && copy.waiting_parts?.length ? ` of ${copy.waiting_parts.join(', ')}` : ''}`;
+  const left = copy.left_s === null ? 'Limited' : `About ${duration(Math.max(1, copy.left_s) * 1000)} left, limited`;
+  return [make('p', { class: 'fact' }, icon(SHAPES[tone], tone), (copy.done || copy.stopped) && !copy.objects ? word : `${word}: ${amount}`),
     copy.lacking > 0 && make('progress', { 'aria-label': `Progress: ${title}`, value: total && copy.bytes / total }),
+    copy.limited_by !== null && make('p', {}, `${left} by ${copy.limited_by}.`),
     !copy.restore && make('p', { class: 'quiet' }, `Last complete copy: ${last}`)];
 }

@@ -75,13 +75,14 @@ function copies() {
   const all = sites?.sites ?? [];
   if (!sites || (sites.restricted && all.length)) return [['', sites ? 'Log in to see it.' : '–']];
   /** @type {Fact[]} */
-  const facts = all.flatMap((site) => site.shares.map((/** @type {string} */ share) => {
-    const copy = site.remote_copies.find((/** @type {any} */ it) => it.share === share);
+  const facts = all.flatMap((site) => (site.shares_ring && (site.remote_ring_copy || !site.shares.length) ? ['*'] : site.shares).map((/** @type {string} */ share) => {
+    const copy = [site.remote_ring_copy, ...site.remote_copies].find((it) => it?.share === share);
     const isCurrent = copy && !copy.problem && Date.now() - copy.whole_at < COPY_AGE_MS_MAX;
     const state = copy?.whole_at ? `${isCurrent ? '' : 'last '}complete ${ago(copy.whole_at)}` : 'not known to be complete';
-    return [isCurrent ? 'good' : 'warn', `${keyText(share, 40)} at ${site.name}: ${state}`];
+    return [isCurrent ? 'good' : 'warn', `${share === '*' ? 'Your ring' : keyText(share, 40)} at ${site.name}: ${state}`];
   }));
-  return facts.length ? facts : [['', 'None. You can set one up under Sites.']];
+  if (facts.length && sites.only_at_home?.length) facts.push(['warn', `Only at home: ${sites.only_at_home.join(', ')}`]);
+  return facts.length ? facts : [['', 'None, so everything is only at home. See Sites.']];
 }
 
 /** @returns {Fact[]} */

@@ -67,7 +67,7 @@ export function show(state, isConnected) {
   byId('strip').dataset.tone = tone;
   render(byId('verdict-word'), [word, tone], () => [icon({ good: 'circle', warn: 'diamond', bad: 'cross' }[tone], tone), word]);
   say(byId('verdict-text'), all.length ? ''
-    : `All ${boards} boards are online, and every file is on ${onBoards(Math.min(state.cluster.copies, boards), state.health.file_replicas)}.`);
+    : `${boards === 1 ? 'This board is' : `All ${boards} boards are`} online, and every file is on ${onBoards(Math.min(state.cluster.copies, boards), state.health.file_replicas)}.`);
   byId('strip').hidden = all.length === 0;
   say(byId('strip-text'), all.length ? `${word}: ${named(all[0].headline ?? all[0].title ?? all[0].text.replace(/\.$/, ''))}${all.length > 1 ? `, and ${all.length - 1} more` : ''}.` : '');
   if (tone === 'bad' && byId('setup').hidden) byId('setup-done').hidden = true;

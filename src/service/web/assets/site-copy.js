@@ -1,0 +1,122 @@
+// The dialogs of the Sites view for copies and restores.
+
+import { call } from './wire.js';
+import { duration, keyText } from './word.js';
+import { ask, edit } from './dialog.js';
+import { UPGRADE } from './retention.js';
+import { positive } from './site-form.js';
+import * as inventory from './inventory.js';
+
+/** @typedef {import('./site-form.js').Site} Site */
+/** @typedef {import('./site-form.js').Copy} Copy */
+
+const GIGABYTE = 1e9;
+export const EVERYTHING = '*';
+const KEYS = 'keys:';
+
+/** @param {string} share */
+export const isKeys = (share) => share.startsWith(KEYS);
+
+/** @param {string} share */
+export const shareText = (share) => ({ [EVERYTHING]: 'Everything', [KEYS]: 'Keys and scripts' }[share] ?? keyText(share, 60));
+
+/**
+ * Shares the whole ring, or changes what is left out.
+ * @param {Site} site
+ */
+export async function shareRing({ name, shares_ring: isShared, left_out: leftOut }) {
+  const [{ buckets }, { kept_buckets: copies }, backups] = await Promise.all([call('_list_objects', {}), call('_get_sites', {}), inventory.list()]);
+  /** @type {string[]} */
+  const shares = [...new Set([...buckets.map((/** @type {{name: string}} */ it) => it.name).filter((/** @type {string} */ it) => !copies.includes(it)), ...leftOut, KEYS])];
+  /** @param {string} share */
+  const isEncrypted = (share) => backups.some((it) => it.bucket === share && it.kind !== 'files');
+  edit({
+    title: `Copy everything to ${name}`,
+    word: isShared ? 'Save' : 'Copy everything',
+    fields: [{ name: 'shares', type: 'set', value: shares.filter((it) => !leftOut.includes(it)),
+      label: `${name} gets these, and all that you add later. It can change nothing here.${isShared ? ' What you leave out now stays there until its owner accepts that.' : ''}`,
+      options: shares.map((it) => [it, `${shareText(it)}: ${isEncrypted(it) ? 'locked by its password' : `${name} can read this`}`]) }],
+    submit: (values) => call('_set_site', { name, share: EVERYTHING, leave_out: shares.filter((it) => !values.shares.includes(it)) }),
+  });
+}
+
+/**
+ * @param {string} name
+ * @param {string} unshare
+ */
+export const withdraw = (name, unshare) => ask(unshare === EVERYTHING ? `Stop copying to ${name}?` : `Stop sharing ${shareText(unshare)}?`,
+  [`${name} keeps what it has copied, but gets no more changes.`], 'Stop', () => call('_set_site', { name, unshare }));
+
+/**
+ * Starts a copy, or changes `copy`. A single share is offered by a ring that does not share everything.
+ * @param {string} site
+ * @param {string} share
+ * @param {Copy} [copy]
+ */
+export function keep(site, share, copy) {
+  const what = share === EVERYTHING ? site : shareText(share);
+  edit({
+    title: copy ? `Copy of ${what}` : `Keep a copy of ${what}`,
+    word: copy ? 'Save' : 'Keep a copy',
+    fields: [
+      { name: 'max', label: 'Size limit, in GB', value: copy && copy.max_bytes / GIGABYTE, hint: 'Copying pauses at this size, or when the disks are nine tenths full. Old files count too.' },
+      { name: 'days', label: 'Days to keep removed and replaced files', value: copy?.keep_days ?? 30,
+        hint: copy?.earlier_ring && share !== EVERYTHING ? `Saving also continues this copy, now that ${site} is a new ring.` : copy ? undefined : `They are kept as history. ${UPGRADE}` }],
+    submit: ({ max, days }) => call('_set_copy', {
+      site, share, max_bytes: Math.round(positive(max, 'the size limit') * GIGABYTE), keep_days: Math.round(positive(days, 'the days')), history: copy ? undefined : true,
+    }),
+  });
+}
+
+/**
+ * @param {string} site
+ * @param {Copy} copy
+ */
+export const acceptRemovals = (site, { share, keep_days: days, held_parts: parts = [share] }) => ask('Accept the removals?', [
+  `Much of ${parts.map(shareText).join(', ')} was removed, replaced or left out at ${site}. Ask its owner first: malware or a mistake looks the same.`,
+  `The earlier files are then deleted after ${duration(days * 86400000)}.`,
+], 'Accept removals', () => call('_set_copy', { site, share, accept_removals: true }), ['This is normal…', () => ask('Is this normal?', [
+  'This accepts the change, and all later ones like it. Choose it for a program that replaces its files regularly. A clearly larger change is still reported.',
+], 'This is normal', () => call('_set_copy', { site, share, normal: true }))]);
+
+/**
+ * @param {string} site
+ * @param {Copy} copy
+ */
+export const stop = (site, { share, restore: isRestore }) => ask(`Stop ${isRestore ? 'restoring' : 'copying'} ${share === EVERYTHING ? `from ${site}` : shareText(share)}?`,
+  ['What has arrived stays here, but is no longer updated.'], 'Stop', () => call(isRestore ? '_restore_copy' : '_set_copy', { site, share, stop: true }));
+
+/**
+ * @param {string} site
+ * @param {Copy} copy The site's copy of the whole ring.
+ */
+export function restoreRing(site, { held, held_parts: parts = [], earlier_ring: isEarlier }) {
+  const title = `Restore everything from ${site}`;
+  const text = `Nothing here is replaced: a bucket that has files gets its copy beside it, as NAME-restored.${isEarlier ? ' The off-site copy then goes on by itself.' : ''}`;
+  /** @param {boolean} [isBefore] */
+  const start = (isBefore) => call('_restore_copy', { site, share: EVERYTHING, before_change: isBefore });
+  if (!held) return ask(`${title}?`, [isEarlier ? 'This brings back your backups, files, keys and settings.' : 'This brings back the buckets that this ring lacks.', text], 'Restore', () => start());
+  return edit({
+    title,
+    word: 'Restore',
+    fields: [{ name: 'state', label: `Much of ${parts.join(', ')} was removed or replaced. Restore that`, hint: text,
+      options: [['before', 'As it was before the change'], ['latest', 'As it was last, with the change']] }],
+    submit: ({ state }) => start(state === 'before'),
+  });
+}
+
+/** @param {Site} site */
+export function restoreOne({ name: site, remote_copies: copies }) {
+  edit({
+    title: `Restore one bucket from ${site}`,
+    word: 'Restore',
+    fields: [
+      { name: 'share', label: 'Bucket', options: copies.map((it) => [it.share, shareText(it.share)]) },
+      { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.' },
+      { name: 'time', label: 'As it was at', type: 'datetime-local', isOptional: true, hint: 'If empty, the latest copy.' },
+      { name: 'partial', label: 'Take what is left, if that time has partly expired', type: 'checkbox', when: ({ time }) => time !== '' }],
+    submit: ({ share, to, time, partial }) => call('_restore_copy', {
+      site, share, to: to.trim() || undefined, ...(time ? { as_of: new Date(time).getTime(), partial } : {}),
+    }),
+  });
+}
