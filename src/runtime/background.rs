@@ -1,7 +1,10 @@
 //! Runs long work that the owner has asked for, without slowing the board down.
 
+use std::sync::Mutex;
 use std::time::Duration;
 use std::{fs, io, thread};
+
+use roundel_base::sync::lock;
 
 /// The thread gets about a tenth of a core that the board needs.
 const NICENESS: i32 = 10;
@@ -59,4 +62,16 @@ pub fn available_memory_bytes() -> Option<u64> {
 /// Returns the number of cores that this process may use.
 pub fn core_count() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Runs tasks at the caller's priority, each on its own thread if the system gives one.
+pub fn in_parallel(tasks: Vec<Box<dyn FnOnce() + Send + '_>>) {
+    let (count, queue) = (tasks.len(), Mutex::new(tasks));
+    let work = || std::iter::from_fn(|| lock(&queue).pop()).for_each(|task| task());
+    thread::scope(|scope| {
+        for _ in 1..count {
+            let _ = thread::Builder::new().spawn_scoped(scope, work);
+        }
+        work();
+    });
 }

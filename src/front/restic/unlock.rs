@@ -7,6 +7,8 @@ use zeroize::Zeroizing;
 
 use roundel_base::time::Time;
 
+use roundel_runtime::background::{core_count, in_parallel};
+
 use crate::error::{Error, check_memory};
 use crate::store::Store;
 use crate::wire::FormatError;
@@ -76,12 +78,10 @@ pub(crate) async fn unlock(store: &Store, typed: &str) -> Result<Key, Error> {
     for password in &spellings[..1 + usize::from(*tidied != typed)] {
         for file in &files {
             let fits = |threads: &usize| check_memory(*threads as u64 * file.memory_bytes).is_ok();
-            let threads =
-                (1..=file.threads_max(roundel_runtime::background::core_count())).rfind(fits);
-            match file.unlock(password.as_bytes(), threads.ok_or(Error::NoMemory)?) {
-                Ok(key) => return Ok(key),
-                Err(FormatError::TooLarge) => return Err(Error::NoMemory),
-                Err(_) => {}
+            let threads = (1..=file.threads_max(core_count())).rfind(fits);
+            let threads = threads.ok_or(Error::NoMemory)?;
+            if let Ok(key) = file.unlock(password.as_bytes(), threads, in_parallel) {
+                return Ok(key);
             }
         }
     }

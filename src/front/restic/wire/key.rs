@@ -7,6 +7,7 @@ use zeroize::Zeroizing;
 
 use super::FormatError;
 use super::cipher::Key;
+use super::scrypt::{Costs, Task, scrypt};
 
 /// The longest key file.
 pub const KEY_FILE_BYTES_MAX: u64 = 16 * 1_024;
@@ -19,7 +20,7 @@ const BLOCKS_MAX: u64 = 4_096;
 
 /// A key file whose costs are within the limits.
 pub struct KeyFile {
-    params: scrypt::Params,
+    costs: Costs,
     salt: Vec<u8>,
     sealed: Vec<u8>,
     /// The memory that one thread of an attempt takes.
@@ -60,7 +61,8 @@ impl KeyFile {
     /// [`FormatError::TooLarge`] if it asks too much of scrypt, or [`FormatError::Malformed`].
     pub fn parse(bytes: &[u8]) -> Result<Self, FormatError> {
         let stored: Stored = serde_json::from_slice(bytes)?;
-        if stored.kdf != "scrypt" || stored.n < 2 || !stored.n.is_power_of_two() {
+        let has_costs = stored.n >= 2 && stored.n.is_power_of_two() && stored.r.min(stored.p) > 0;
+        if stored.kdf != "scrypt" || !has_costs {
             return Err(FormatError::Malformed);
         }
         let (r, p) = (u64::from(stored.r), u64::from(stored.p));
@@ -69,10 +71,13 @@ impl KeyFile {
         if memory_bytes > MEMORY_BYTES_MAX || work > WORK_MAX || r * p > BLOCKS_MAX {
             return Err(FormatError::TooLarge);
         }
-        let params = scrypt::Params::new(stored.n.ilog2() as u8, stored.r, stored.p);
         let decode = |text: &str| STANDARD.decode(text).map_err(|_| FormatError::Malformed);
         Ok(KeyFile {
-            params: params.map_err(|_| FormatError::Malformed)?,
+            costs: Costs {
+                log_n: stored.n.ilog2() as u8,
+                r: r as usize,
+                p: p as usize,
+            },
             salt: decode(&stored.salt)?,
             sealed: decode(&stored.data)?,
             memory_bytes,
@@ -83,21 +88,24 @@ impl KeyFile {
     /// Returns the number of threads that an attempt may use on so many cores.
     pub fn threads_max(&self, cores: usize) -> usize {
         let fitting = MEMORY_BYTES_MAX / self.memory_bytes.max(1);
-        cores.min(fitting.min(self.params.p().into()) as usize)
+        cores.min(fitting.min(self.costs.p as u64) as usize)
     }
 
-    /// Returns the master key. This takes one core of a Raspberry Pi several seconds.
+    /// Returns the master key. This takes one core of a Raspberry Pi several seconds. `run` must
+    /// finish its tasks, of which there are up to `threads`.
     ///
     /// # Errors
-    /// [`FormatError::Unauthentic`] for a wrong password, [`FormatError::Malformed`], or
-    /// [`FormatError::TooLarge`] if the system refuses the threads.
-    pub fn unlock(&self, password: &[u8], threads: usize) -> Result<Key, FormatError> {
-        // Unlike rayon's global pool, its threads end with it.
-        let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
-        let pool = pool.map_err(|_| FormatError::TooLarge)?;
-        let derive = |key: &mut [u8; 64]| scrypt::scrypt(password, &self.salt, &self.params, key);
-        let derived = pool.install(|| Key::filled(derive));
-        let derived = derived.map_err(|_| FormatError::Malformed)?;
+    /// [`FormatError::Unauthentic`] for a wrong password, or [`FormatError::Malformed`].
+    pub fn unlock(
+        &self,
+        password: &[u8],
+        threads: usize,
+        run: fn(Vec<Task<'_>>),
+    ) -> Result<Key, FormatError> {
+        let derived = Key::filled(|key| {
+            scrypt((password, &self.salt), self.costs, (threads, run), key);
+            Ok::<_, FormatError>(())
+        })?;
         parse_master(derived.open(&mut Zeroizing::new(self.sealed.clone()))?)
     }
 }
