@@ -4,12 +4,11 @@
 mod bundle;
 
 use std::error::Error;
-use std::io::Write;
+use std::num::NonZeroU64;
 use std::path::Path;
 use std::{env, fs};
 
-use flate2::Compression;
-use flate2::write::GzEncoder;
+use zopfli::{Format, Options};
 
 /// The folder of the page's sources, relative to the crate.
 const SOURCES: &str = "web/assets";
@@ -50,6 +49,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let modules = MODULES.split(' ').map(|name| Ok((name, read(name)?)));
     let modules: Vec<(&str, String)> = modules.collect::<Result<_, String>>()?;
     let output = env::var_os("OUT_DIR").ok_or("Cargo has not set OUT_DIR")?;
+    // More iterations gain little, and slow every build down.
+    let options = Options {
+        iteration_count: NonZeroU64::MIN,
+        ..Options::default()
+    };
     for (name, text) in [
         ("page.js", bundle::link(&modules)?),
         ("backup-sh.json", scripts("sh")?),
@@ -59,10 +63,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         ("plain.css", read("plain.css")?),
         ("roundel.svg", read("roundel.svg")?),
     ] {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        encoder.write_all(text.as_bytes())?;
-        let path = Path::new(&output).join(format!("{name}.gz"));
-        fs::write(path, encoder.finish()?)?;
+        let mut gzipped = Vec::new();
+        zopfli::compress(options, Format::Gzip, text.as_bytes(), &mut gzipped)?;
+        fs::write(Path::new(&output).join(format!("{name}.gz")), gzipped)?;
     }
     Ok(())
 }
