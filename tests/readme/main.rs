@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 47] = [
+const PAGES: [(&str, &str); 48] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -62,6 +62,7 @@ const PAGES: [(&str, &str); 47] = [
     page!("failover"),
     page!("notifications"),
     page!("sites"),
+    page!("single-copies"),
     page!("council"),
     page!("recipes"),
     page!("merged-values"),

@@ -246,13 +246,10 @@ fn thirty_restic_backups_with_pruning_cause_no_hold() {
 #[test]
 fn recipe_copies_a_backup_to_a_rented_bucket_and_keeps_what_is_removed() {
     let manual = include_str!("../../../docs/sites.md");
-    let recipe = manual
-        .split("```sh\n")
-        .nth(1)
-        .unwrap()
+    let mut blocks = manual
         .split("```")
-        .next()
-        .unwrap();
+        .filter_map(|it| it.strip_prefix("text\n"));
+    let recipe = blocks.find(|it| it.starts_with("rclone")).unwrap();
     let internet = Internet::new(ROUNDEL, "site-rented");
     let labs = ["site-rented-home", "site-rented-far"].map(|test| Home::lab(test, 1));
     let home = Home::start(&internet, &labs[0], "home", 1);
