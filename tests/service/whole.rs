@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::client::{http, insist, rpc, until};
+use crate::executor::now;
 use crate::line;
 use crate::world::{add_ring, any_board, boards, pause, random};
 
@@ -338,11 +339,12 @@ pub async fn run_left_out() {
         insist(HOME, "get_sites", json!({})).await["only_at_home"],
         json!(["diary"])
     );
-    leave_out_later(source, diary).await;
+    leave_out_later(&mut source, diary).await;
+    restore_at_full_speed(&mut source).await;
 }
 
 /// What is left out later stays until the keeper accepts that, and is not shared by its restore.
-async fn leave_out_later(mut source: Source, diary: BTreeMap<String, Bytes>) {
+async fn leave_out_later(source: &mut Source, diary: BTreeMap<String, Bytes>) {
     insist(
         HOME,
         "set_site",
@@ -369,10 +371,36 @@ async fn leave_out_later(mut source: Source, diary: BTreeMap<String, Bytes>) {
         json!(["keys:", "photos", "photos-restored"])
     );
     source.files = Files::from([("diary".to_owned(), diary)]);
-    converge(&source).await;
+    converge(source).await;
     site(HOME, "no hold", |it| {
         it["remote_ring_copy"]["held"] == false
     })
     .await;
     assert!(codes(HOME).await.is_empty() && codes(KEEPER).await.is_empty());
+}
+
+/// Both rings share something, so both have the default rate, at which this file takes 24 s.
+async fn restore_at_full_speed(source: &mut Source) {
+    insist(KEEPER, "set_site", json!({"name": "site0", "share": "*"})).await;
+    source.contents += 100;
+    let film = vec![7; 100 * FILE_BYTES];
+    source.put("film", "file", film.into()).await;
+    let is_slow = |it: &Value| {
+        let cause = it["remote_ring_copy"]["limited_by"].to_string();
+        cause.contains("the default rate of 256 KiB/s")
+    };
+    insist(KEEPER, "set_copy", source.keep("now")).await;
+    site(HOME, "the default rate", is_slow).await;
+    converge(source).await;
+    let restore = json!({"site": "site1", "share": "film", "to": "back"});
+    let began = now();
+    insist(HOME, "restore_copy", restore).await;
+    let is_done =
+        |it: &Value| it["copies"][0]["bucket"] == "back" && it["copies"][0]["done"] == true;
+    site(HOME, "the restore", is_done).await;
+    assert!(
+        now().since(began).as_secs() < 10,
+        "{:?}",
+        now().since(began)
+    );
 }

@@ -327,7 +327,7 @@ pub(super) fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed
 /// Describes the files that the restore of a part lacks.
 pub(super) fn missing_files(count: u64) -> String {
     format!(
-        "{} had not reached the copy, or only in an earlier version. Everything else is back.",
+        "{} had not reached the copy, or only in an earlier version.",
         counted(count, "file")
     )
 }
