@@ -80,7 +80,7 @@ pub(super) struct CopyState {
     pub(super) left_s: Option<u64>,
     pub(super) limited_by: Option<String>,
     pub(super) held: bool,
-    /// It belongs to a whole ring.
+    /// This copy or restore is one part of that of a whole ring.
     pub(super) part: bool,
     /// The source has been replaced by a new ring.
     pub(super) earlier_ring: bool,

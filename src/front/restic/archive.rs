@@ -1,8 +1,8 @@
 //! Sends a folder of a backup as a ZIP archive.
 //!
 //! An archive ends with a directory of all its names, which would not fit into a board's memory.
-//! So the folder is walked twice: for the content, and for the directory. In between, 16 bytes are
-//! kept of each entry.
+//! The folder is therefore traversed twice: first for the content, then for the zip's central
+//! directory. In between, 16 bytes are kept of each entry.
 //!
 //! A file that cannot be read is left out of the directory, and a last file names it. If its
 //! content has begun, that is padded to its length, so that the files after it stay in place.
@@ -51,11 +51,11 @@ pub(crate) struct Archive<'a> {
     pub(crate) zone: &'a str,
 }
 
-/// What the first walk did with an entry.
+/// The result of writing an entry, which the central directory needs later.
 #[derive(Clone, Copy)]
 enum Written {
     Nothing,
-    /// It has this size, but belongs into no directory.
+    /// A damaged file that was padded to this size. The central directory omits it.
     Padded(u64),
     Whole {
         size: u64,

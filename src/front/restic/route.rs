@@ -30,7 +30,7 @@ use crate::{ROOT, ResticFrontEnd, listing, search};
 /// A request waits this long for one of the others to end.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// What a request reads from an open backup.
+/// The kinds of read requests for an open backup.
 enum Read {
     Days,
     Folder,

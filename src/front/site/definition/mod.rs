@@ -176,7 +176,7 @@ pub(super) struct SiteCopy {
     /// is done those that did not come.
     #[serde(default)]
     pub(super) missing: u64,
-    /// It belongs to the copy or the restore of a whole ring, and has no definition of its own.
+    /// This is a part of the copy or restore of a whole ring, without a definition of its own.
     #[serde(skip)]
     pub(super) is_part: bool,
 }
