@@ -190,6 +190,10 @@ fn server_config(own: Arc<ServerIdentity>, has_aes: bool) -> Result<ServerConfig
 
 /// Returns the crypto provider, with its cipher suites in order of preference.
 pub fn provider(has_aes: bool) -> CryptoProvider {
+    #[expect(
+        deprecated,
+        reason = "post-quantum key exchange would need a second cryptographic library"
+    )]
     let mut provider = ring::default_provider();
     if !has_aes {
         let chacha = [
@@ -486,7 +490,7 @@ mod tests {
         let config = server_config(terminator.own, board_has_aes).unwrap();
         let mut board = ServerConnection::new(Arc::new(config)).unwrap();
 
-        let mut ours = ring::default_provider();
+        let mut ours = provider(true);
         let rank = |suite: CipherSuite| offered.iter().position(|it| *it == suite);
         ours.cipher_suites.retain(|it| rank(it.suite()).is_some());
         ours.cipher_suites.sort_by_key(|it| rank(it.suite()));

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore};
@@ -19,6 +19,7 @@ use tokio_rustls::client::TlsStream;
 use roundel_service::program::device::fingerprint;
 
 use super::DeviceError;
+use crate::tls::provider;
 
 /// The part of an error that says how to pin a certificate.
 pub(super) const PIN_STEP: &str = "set_device with \"certificate\":";
@@ -32,7 +33,7 @@ pub(super) async fn handshake(
     let name = ServerName::try_from(host.to_owned()).map_err(|_| {
         DeviceError::Refused(format!("'{host}' is not a valid name for a certificate"))
     })?;
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(provider(true));
     let verifier = Arc::new(Verifier {
         pin: pin.map(str::to_owned),
         algorithms: provider.signature_verification_algorithms,
@@ -173,6 +174,7 @@ fn fault(error: &Error) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use rustls::crypto::ring;
     use rustls::pki_types::PrivatePkcs8KeyDer;
     use rustls::sign::{CertifiedKey, SingleCertAndKey};
     use rustls::{ServerConfig, SupportedProtocolVersion};
@@ -198,7 +200,7 @@ mod tests {
         let key = PrivatePkcs8KeyDer::from(if has_key { &own[..] } else { &other[..] });
         let key = ring::sign::any_ecdsa_type(&key.into()).unwrap();
         let certified = SingleCertAndKey::from(CertifiedKey::new(vec![shown.into()], key));
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(provider(true)))
             .with_protocol_versions(&[version])
             .unwrap()
             .with_no_client_auth()
