@@ -3,9 +3,9 @@
 //!
 //! `proto/roster` has the rules for merging the rosters of two boards.
 //!
-//! A board lists its protocols from 4 on in its version string, as in `0.1.0+p4.5.6.7.8.9.10`.
-//! Older releases could not parse a new field, but they forward that string, so all boards know the
-//! protocols of offline members.
+//! A board lists its protocols from 4 on in its version string, as in
+//! `0.2.0+3fa9c1d+p4.5.6.7.8.9.10`. Older releases could not parse a new field, but they forward
+//! that string, so all boards know the protocols of offline members.
 
 use std::cmp::Ordering;
 use std::fmt;

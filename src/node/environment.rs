@@ -38,7 +38,7 @@ pub(super) fn build(config: &Config, info: &NodeInfo, sources: Sources) -> Envir
     Environment {
         id: info.id,
         name: info.name.clone(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: super::VERSION.to_owned(),
         endpoint: info.endpoint,
         cluster_name: config.cluster.clone(),
         boot: info.counters.boot,

@@ -96,6 +96,10 @@ use signal::Signals;
 use start::Start;
 use task::{announce_key, feed_watchdog, hint, send_posts, sync_owner_credential};
 
+/// The release and, after `+`, the build id (`build.rs`), as in `0.2.0+3fa9c1d`.
+#[doc(hidden)]
+pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("ROUNDEL_BUILD_ID"));
+
 /// The capacity of the queue of streams from other boards to the driver.
 const STREAMS_WAITING: usize = 64;
 /// The capacity of the queue of notices from discovery to the node.
@@ -152,7 +156,7 @@ fn create_board(
         endpoint: info.endpoint,
         boot: info.counters.boot,
         life: IncarnationId(random::<16>()?),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: VERSION.to_owned(),
         structure: registry::structure(config.structure, advisors),
         ring_mode: config.ring_mode,
         suspicion: registry::suspicion(config.detector, advisors),

@@ -72,7 +72,7 @@ impl Source {
 
     /// Whether the file is a build script: a crate root of its own, which never runs on a board.
     pub fn is_build_script(&self) -> bool {
-        self.path == "src/service/web/build.rs"
+        ["src/node/build.rs", "src/service/web/build.rs"].contains(&self.path.as_str())
     }
 
     /// Names of the inline modules that enclose `offset`.
