@@ -85,7 +85,7 @@ install -D -m 644 image/deb/avahi.service "$tree/etc/avahi/services/roundel.serv
 mkdir -p "$tree/lib/udev/rules.d"
 install -m 644 udev/package/*.rules "$tree/lib/udev/rules.d/"
 doc=$tree/usr/share/doc/roundel
-for file in README.md CHANGELOG.md docs/*.md docs/recipes/*; do
+for file in README.md CHANGELOG.md $(find docs -type f); do
     install -D -m 644 "$file" "$doc/$file"
 done
 # Where Debian's tools look: who may copy it, and which version this is.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds every file of a release; docs/releasing.md describes them.
+# Builds every file of a release; docs/developing/releasing.md describes them.
 set -eu
 
 usage() {

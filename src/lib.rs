@@ -16,8 +16,9 @@
 //! | [`council`](roundel_council) | keys on which several sites agree |
 //!
 //! This page describes the architecture: the layers, the contract between them, and the
-//! invariants. `docs/decisions.md` gives the reasons and the rejected alternatives.
-//! `docs/contributing.md` has a glossary, and explains how to add a method, a front end or a part.
+//! invariants. `docs/developing/decisions.md` gives the reasons and the rejected alternatives.
+//! `docs/developing/contributing.md` has a glossary, and explains how to add a method, a front end
+//! or a part.
 //!
 //! # Overview
 //!
@@ -150,7 +151,7 @@
 //! | the storage engine and its recovery | `runtime/store/` |
 //! | what the verbs share | `cli/client/`, `cli/output/` |
 //! | the card image: its files, build scripts and udev rules | `board/`, `image/`, `udev/` |
-//! | tests | `tests/`, listed in `docs/contributing.md` |
+//! | tests | `tests/`, listed in `docs/developing/contributing.md` |
 //!
 //! Start with [`base::call`], then the header of [`proto::board`], which describes a board's life
 //! cycle, and then `proto/board/bucket/`.

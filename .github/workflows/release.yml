@@ -1,5 +1,5 @@
 # Builds a release when a version tag is pushed, and attaches its files to a draft release.
-# See docs/releasing.md.
+# See docs/developing/releasing.md.
 name: Release
 
 on:
@@ -75,4 +75,4 @@ jobs:
         run: |
           gh release create "$GITHUB_REF_NAME" target/dist/* --draft --verify-tag \
             --title "roundel ${GITHUB_REF_NAME#v}" \
-            --notes "See docs/install.md for which file to download, and CHANGELOG.md for what changed."
+            --notes "See docs/starting/install.md for which file to download, and CHANGELOG.md for what changed."

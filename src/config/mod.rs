@@ -82,8 +82,8 @@ impl ConfigError {
                 Some(nearest) => format!("'{key}' is not a setting; did you mean '{nearest}'?"),
                 None => {
                     format!(
-                        "'{key}' is not a setting; remove it (docs/configuration.md lists all \
-                         settings)"
+                        "'{key}' is not a setting; remove it (docs/reference/configuration.md \
+                         lists all settings)"
                     )
                 }
             },

@@ -568,7 +568,7 @@ fn top_needs_terminal_or_json() {
 
 #[test]
 fn manual_mentions_every_subcommand() {
-    let page = std::fs::read_to_string("docs/command-line.md").unwrap();
+    let page = std::fs::read_to_string("docs/reference/command-line.md").unwrap();
     for verb in &verb_names() {
         assert!(page.contains(&format!("`{verb}")), "{verb}");
     }

@@ -1,4 +1,4 @@
-"""Sends the requests of docs/recipes.md to a keyed board as each product would, and checks them.
+"""Sends the requests of docs/operating/home-automation.md to a keyed board as each product would.
 
 usage: recipe.py ADDRESS:PORT KEY_FILE ROUNDEL PROMTOOL
 
@@ -23,9 +23,9 @@ import yaml
 
 ENDPOINT, KEY_FILE, ROUNDEL, PROMTOOL = sys.argv[1:]
 HERE = Path(__file__).resolve().parent
-DOCS = HERE.parents[1] / "docs"
-PAGE = (DOCS / "recipes.md").read_text(encoding="utf-8")
-ALERTS = DOCS / "recipes/alerts.yml"
+DOCS = HERE.parents[1] / "docs/operating"
+PAGE = (DOCS / "home-automation.md").read_text(encoding="utf-8")
+ALERTS = DOCS / "prometheus/alerts.yml"
 ALERT_CASES = HERE / "recipe_alerts.yml"
 
 # The text of each recipe by its heading. Checks remove theirs, so that an untested one is noticed.

@@ -1,4 +1,4 @@
-//! The recipes in docs/recipes.md work against a keyed board, from another host.
+//! The recipes in docs/operating/home-automation.md work against a keyed board, from another host.
 
 use std::fs;
 

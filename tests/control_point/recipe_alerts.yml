@@ -1,7 +1,7 @@
 # Cases for `promtool test rules`. Each compares the complete set of firing alerts, so an alert that
 # fires too early, or for the healthy board b, fails the case.
 rule_files:
-  - ../../docs/recipes/alerts.yml
+  - ../../docs/operating/prometheus/alerts.yml
 
 tests:
   - name: a board goes offline, and another stops reporting its state

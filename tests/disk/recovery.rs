@@ -1,4 +1,4 @@
-//! The situations of `docs/recovery.md`, with the commands that it gives.
+//! The situations of `docs/operating/recovery.md`, with the commands that it gives.
 
 use std::fs;
 use std::path::Path;

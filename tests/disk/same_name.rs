@@ -1,4 +1,5 @@
-//! "Two backups have the same name" in `docs/recovery.md`, with the commands that it gives.
+//! "Two backups have the same name" in `docs/operating/recovery.md`, with the commands that it
+//! gives.
 
 use std::fs;
 

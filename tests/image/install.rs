@@ -68,7 +68,7 @@ fn archive_contains_executable_and_documentation() {
     for file in [
         "share/man/man1/roundel.1",
         "share/zsh/site-functions/_roundel",
-        "share/doc/roundel/docs/keys.md",
+        "share/doc/roundel/docs/operating/secure-a-ring.md",
     ] {
         assert!(home.path().join(file).exists(), "{file}");
     }

@@ -39,53 +39,53 @@ use serde_json::Value;
 /// stored.
 const PAGES: [(&str, &str); 48] = [
     ("README.md", include_str!("../../README.md")),
-    page!("concepts"),
-    page!("install"),
-    page!("raspberry-pi"),
-    page!("guarantees"),
-    page!("command-line"),
-    page!("configuration"),
-    page!("getting-started"),
-    page!("backups"),
-    page!("backup-job"),
-    page!("web-page"),
-    page!("upnp"),
-    page!("problems"),
-    page!("media-server"),
-    page!("json-rpc"),
-    page!("http"),
-    page!("files"),
-    page!("history"),
-    page!("drive"),
-    page!("s3"),
-    page!("recovery"),
-    page!("failover"),
-    page!("notifications"),
-    page!("sites"),
-    page!("single-copies"),
-    page!("council"),
-    page!("recipes"),
-    page!("merged-values"),
-    page!("strong-keys"),
-    page!("etcd"),
-    page!("scripts"),
-    page!("devices"),
-    page!("message-log"),
-    page!("zeromq"),
-    page!("zre"),
-    page!("decube"),
-    page!("keys"),
-    page!("boards"),
-    page!("access"),
-    page!("retention"),
-    page!("compatibility"),
-    page!("upgrading"),
-    page!("releasing"),
-    page!("SECURITY"),
-    page!("performance"),
-    page!("troubleshooting"),
-    page!("contributing"),
-    page!("decisions"),
+    page!("starting/concepts"),
+    page!("starting/install"),
+    page!("starting/set-up-a-pi"),
+    page!("reference/guarantees"),
+    page!("reference/command-line"),
+    page!("reference/configuration"),
+    page!("starting/getting-started"),
+    page!("starting/get-files-back"),
+    page!("reference/backup-job"),
+    page!("starting/use-the-web-page"),
+    page!("starting/query-with-upnp"),
+    page!("reference/problems"),
+    page!("starting/play-media"),
+    page!("developing/json-rpc"),
+    page!("developing/http"),
+    page!("starting/store-files"),
+    page!("starting/undo-mistakes"),
+    page!("starting/network-drive"),
+    page!("operating/connect-s3-programs"),
+    page!("operating/recovery"),
+    page!("operating/when-a-board-fails"),
+    page!("operating/notifications"),
+    page!("operating/off-site-copy"),
+    page!("operating/copy-single-buckets"),
+    page!("reference/council"),
+    page!("operating/home-automation"),
+    page!("developing/merged-values"),
+    page!("developing/strong-keys"),
+    page!("developing/etcd"),
+    page!("developing/scripts"),
+    page!("developing/devices"),
+    page!("reference/message-log"),
+    page!("reference/zeromq"),
+    page!("reference/zre"),
+    page!("reference/decube"),
+    page!("operating/secure-a-ring"),
+    page!("operating/add-and-remove-boards"),
+    page!("reference/access"),
+    page!("reference/retention"),
+    page!("reference/compatibility"),
+    page!("operating/upgrading"),
+    page!("developing/releasing"),
+    page!("reference/security"),
+    page!("reference/performance"),
+    page!("operating/troubleshooting"),
+    page!("developing/contributing"),
+    page!("developing/decisions"),
 ];
 const ROUNDEL: &str = roundel_test_support::program!();
 /// Where `tests/install.sh` installs async-upnp-client.
@@ -334,7 +334,7 @@ fn manual_commands_produce_documented_output() {
 
 #[test]
 fn manual_lists_every_method_with_curl_example() {
-    let page = page("docs/json-rpc.md");
+    let page = page("docs/developing/json-rpc.md");
     let curls = steps(page).into_iter();
     let curls: Vec<Step> = curls.filter(|it| it.command.starts_with("curl ")).collect();
     for method in Table::standard().methods() {
@@ -348,7 +348,7 @@ fn manual_lists_every_method_with_curl_example() {
     let table = Table::standard().markdown();
     assert!(
         page.contains(&table),
-        "put this into docs/json-rpc.md:\n{table}"
+        "put this into docs/developing/json-rpc.md:\n{table}"
     );
     for (name, text) in PAGES {
         let silent = steps(text).into_iter().find(|step| step.parts.is_empty());
@@ -383,7 +383,7 @@ fn troubleshooting_messages_exist_in_source() {
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),
         &mut text,
     );
-    let rows = page("docs/troubleshooting.md").lines();
+    let rows = page("docs/operating/troubleshooting.md").lines();
     let messages = rows.filter_map(|row| row.strip_prefix("| `")?.split_once('`'));
     let messages: Vec<&str> = messages.map(|(messages, _)| messages).collect();
     assert!(messages.len() > 30, "{} rows", messages.len());
@@ -447,9 +447,9 @@ fn manual_links_resolve() {
     }
 }
 
-/// Returns the settings in the first column of the table in docs/configuration.md.
+/// Returns the settings in the first column of the table in docs/reference/configuration.md.
 fn settings() -> BTreeSet<String> {
-    let rows = page("docs/configuration.md").lines();
+    let rows = page("docs/reference/configuration.md").lines();
     let cells = rows.filter_map(|row| row.strip_prefix("| `")?.split(" | ").next());
     cells
         .flat_map(|cell| cell.split('`').map(str::to_owned).collect::<Vec<_>>())

@@ -182,7 +182,7 @@ fn sources_are_tidy() {
     let readme = fs::read_to_string(root.join("README.md")).expect("the README is there");
     let lines = readme.lines().count();
     assert!(lines <= README_LINES_MAX, "the README has {lines} lines");
-    let document = root.join("docs/SECURITY.md");
+    let document = root.join("docs/reference/security.md");
     let document = fs::read_to_string(document).expect("SECURITY.md is there");
     let promises = security::tables(&document, &sources);
     let mut found = layout::layout(&sources);

@@ -15,7 +15,7 @@ pub fn tables(document: &str, sources: &[Source]) -> Vec<String> {
     let mut found = Vec::new();
     let mut column = None;
     for (line, text) in (1..).zip(document.lines()) {
-        let at = |what: String| format!("docs/SECURITY.md:{line}: {what}");
+        let at = |what: String| format!("docs/reference/security.md:{line}: {what}");
         let Some(cells) = cells(text) else {
             column = None;
             continue;
@@ -104,7 +104,7 @@ fn row_without_a_test_or_with_an_unknown_one_is_caught() {
         let found = found(row);
         assert_eq!(found.len(), 1, "{row}{found:?}");
         assert!(
-            found[0].starts_with("docs/SECURITY.md:5: ") && found[0].contains(what),
+            found[0].starts_with("docs/reference/security.md:5: ") && found[0].contains(what),
             "{found:?}"
         );
     }

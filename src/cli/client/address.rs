@@ -36,7 +36,10 @@ pub(crate) async fn of_ring_or(client: &mut Client, board: SocketAddr) -> String
             .call_as::<Value, _>("get_node_state", &json!({}))
             .await;
         let remedy = match node.is_ok_and(|node| node["image"].is_null()) {
-            true => "use another board's address then. docs/failover.md shows how to automate that",
+            true => {
+                "use another board's address then. \
+                 docs/operating/when-a-board-fails.md shows how to automate that"
+            }
             false => "give the ring an address with `roundel nodes --address ADDRESS`",
         };
         note(&format!(

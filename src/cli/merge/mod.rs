@@ -85,7 +85,7 @@ impl Change<'_> {
                 let what = "this board's release has no counters, sets and maps";
                 return Failure::from(error)
                     .with_what(what)
-                    .with_next("update every board of the ring; see docs/upgrading.md");
+                    .with_next("update every board of the ring; see docs/operating/upgrading.md");
             }
             RpcError::Answer(answer) if answer.is_too_large() => {
                 // The board's remedy depends on the type, unlike the one for the error code.

@@ -1,7 +1,7 @@
 //! Opens a restic repository with its password, so that the owner takes files from the web page.
 //!
 //! This front end never writes. Each request runs on a thread of its own at low priority, and a
-//! board on which no backup is open holds nothing. `docs/http.md` lists the requests.
+//! board on which no backup is open holds nothing. `docs/developing/http.md` lists the requests.
 //!
 //! | Module | Purpose |
 //! |---|---|

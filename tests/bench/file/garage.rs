@@ -31,7 +31,9 @@ pub struct Garage {
 impl Garage {
     pub fn start(context: &Context, dir: TempDir) -> Result<Self, Fault> {
         let program = context.files.garage.as_ref().ok_or_else(|| {
-            Fault::new("name Garage with --garage; docs/performance.md says how to install it")
+            Fault::new(
+                "name Garage with --garage; docs/reference/performance.md says how to install it",
+            )
         })?;
         let mut garage = Garage {
             processes: Vec::new(),

@@ -1,4 +1,4 @@
-"""The requests that a ring answers differently on purpose. docs/etcd.md lists them."""
+"""The requests that a ring answers differently on purpose. docs/developing/etcd.md lists them."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-//! restic, rclone and s3cmd, set up as `docs/s3.md` describes.
+//! restic, rclone and s3cmd, set up as `docs/operating/connect-s3-programs.md` describes.
 
 use roundel_test_support::lab::ring;
 use roundel_test_support::wait;

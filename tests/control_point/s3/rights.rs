@@ -12,7 +12,7 @@ const CODE: &str = r#"
 
 #[test]
 fn clients_of_the_manuals_proxy_get_no_rights_from_its_address() {
-    let manual = include_str!("../../../docs/recipes.md");
+    let manual = include_str!("../../../docs/operating/home-automation.md");
     let recipe = &manual[manual.find("location / {").unwrap()..];
     let recipe =
         recipe[..recipe.find("```").unwrap()].replace("192.168.1.7:38400", "'$ROUNDEL_NODE'");

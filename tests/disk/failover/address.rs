@@ -70,7 +70,7 @@ fn revoked_board_that_keeps_running_gives_the_address_up() {
 
 #[test]
 fn keepalived_moves_the_address_as_the_manual_says() {
-    let manual = include_str!("../../../docs/failover.md");
+    let manual = include_str!("../../../docs/operating/when-a-board-fails.md");
     let recipe = manual
         .split("```")
         .find_map(|it| it.strip_prefix("text\nglobal_defs"));

@@ -25,7 +25,8 @@ list() {
 }
 "#;
 
-/// The rows of the table in `docs/failover.md`. `$ROUND` is a new file in the folder `papers`.
+/// The rows of the table in `docs/operating/when-a-board-fails.md`. `$ROUND` is a new file in the
+/// folder `papers`.
 const PROGRAMS: [&str; 6] = [
     "restic backup papers",
     "restic forget --keep-last 1 --prune

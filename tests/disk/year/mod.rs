@@ -83,7 +83,7 @@ impl Year<'_> {
         poll(TIME_MAX, POLL_INTERVAL, audit).expect("all is well");
     }
 
-    /// Sets up the backups, and then updates the boards as `docs/upgrading.md` says.
+    /// Sets up the backups, and then updates the boards as `docs/operating/upgrading.md` says.
     fn begin(&mut self, current: &Path, reach: &str) {
         self.family.restic(&self.house, "restic init");
         self.family.back_up(&self.house, &mut self.rng);

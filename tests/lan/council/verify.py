@@ -1,4 +1,4 @@
-"""A verifier of council proofs that follows "The format of a proof" in docs/council.md.
+"""A verifier of council proofs that follows "The format of a proof" in docs/reference/council.md.
 
 It shares no code with roundel, so it shows that the manual is complete.
 

@@ -1,8 +1,8 @@
 //! A foreign peer on another host exchanges deltas with real boards.
 //!
-//! The peer is the Python in this folder. It follows `docs/decube.md` and shares no code with the
-//! boards, so it also checks that page. The scripts `check_*.py` use it. They find the boards in
-//! the variable `BOARDS`, as `ID@ADDRESS:PORT` separated by commas.
+//! The peer is the Python in this folder. It follows `docs/reference/decube.md` and shares no code
+//! with the boards, so it also checks that page. The scripts `check_*.py` use it. They find the
+//! boards in the variable `BOARDS`, as `ID@ADDRESS:PORT` separated by commas.
 
 use std::fs;
 use std::time::Duration;

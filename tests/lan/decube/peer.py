@@ -1,4 +1,4 @@
-"""A peer as docs/decube.md describes it. It shares no code with the boards."""
+"""A peer as docs/reference/decube.md describes it. It shares no code with the boards."""
 
 import hashlib
 import json

@@ -1,4 +1,4 @@
-"""Signatures of deltas and batches: the section "Signatures" of docs/decube.md."""
+"""Signatures of deltas and batches: the section "Signatures" of docs/reference/decube.md."""
 
 import base64
 import hashlib

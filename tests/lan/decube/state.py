@@ -1,4 +1,4 @@
-"""The state of one key and its join: the section "Deltas" of docs/decube.md."""
+"""The state of one key and its join: the section "Deltas" of docs/reference/decube.md."""
 
 import base64
 import json

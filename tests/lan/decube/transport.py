@@ -1,4 +1,4 @@
-"""Connections to a board: the sections "HTTP" and "Frames" of docs/decube.md."""
+"""Connections to a board: the sections "HTTP" and "Frames" of docs/reference/decube.md."""
 
 import binascii
 import http.client

@@ -245,7 +245,7 @@ fn thirty_restic_backups_with_pruning_cause_no_hold() {
 /// The second ring stands for the provider.
 #[test]
 fn recipe_copies_a_backup_to_a_rented_bucket_and_keeps_what_is_removed() {
-    let manual = include_str!("../../../docs/sites.md");
+    let manual = include_str!("../../../docs/operating/off-site-copy.md");
     let mut blocks = manual
         .split("```")
         .filter_map(|it| it.strip_prefix("text\n"));

@@ -147,7 +147,8 @@ fn catalogue_shows_what_every_reader_gets() {
 #[test]
 fn manual_lists_every_code() {
     with_overview(|overview| {
-        let manual = std::fs::read_to_string(Path::new(ROOT).join("docs/problems.md")).unwrap();
+        let manual =
+            std::fs::read_to_string(Path::new(ROOT).join("docs/reference/problems.md")).unwrap();
         let mut text = manual.split(MANUAL_START).next().unwrap().to_owned();
         let mut listed = BTreeSet::new();
         for (subject, problems) in problems() {
@@ -165,7 +166,7 @@ fn manual_lists_every_code() {
                 }
             }
         }
-        assert_file("docs/problems.md", &text);
+        assert_file("docs/reference/problems.md", &text);
     });
 }
 

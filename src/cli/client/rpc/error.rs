@@ -292,11 +292,12 @@ fn remedy_for(code: i64, data: &Value) -> (Kind, String) {
         ),
         CODE_METHOD_NOT_FOUND => (
             Kind::Failed,
-            "check the method name in docs/json-rpc.md; the board may run an older release",
+            "check the method name in docs/developing/json-rpc.md; the board may run an older \
+             release",
         ),
         CODE_INVALID_PARAMS | CODE_INVALID_REQUEST | CODE_BAD_DESTINATION => (
             Kind::Failed,
-            "correct the request; docs/json-rpc.md has an example for every method",
+            "correct the request; docs/developing/json-rpc.md has an example for every method",
         ),
         CODE_MOVED => (
             Kind::Failed,
@@ -304,7 +305,7 @@ fn remedy_for(code: i64, data: &Value) -> (Kind, String) {
         ),
         CODE_TOO_LARGE => (
             Kind::Failed,
-            "reduce the size; docs/guarantees.md lists the limits",
+            "reduce the size; docs/reference/guarantees.md lists the limits",
         ),
         _ => (
             Kind::Failed,

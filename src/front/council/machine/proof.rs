@@ -26,7 +26,8 @@ pub enum ProofError {
     Entry,
 }
 
-/// Verifies a proof as `docs/council.md` describes, and returns the charter that has signed it.
+/// Verifies a proof as `docs/reference/council.md` describes, and returns the charter that has
+/// signed it.
 ///
 /// # Errors
 /// The first [`ProofError`] that applies.

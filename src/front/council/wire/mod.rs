@@ -1,8 +1,8 @@
 //! The protocol of a council: its messages, its charters and blocks, and proofs.
 //!
 //! A [`Message`] is the payload of a site link's council frame, in postcard. Everything that a
-//! proof hashes or signs has a fixed big-endian layout instead, which `docs/council.md` defines.
-//! This module checks sizes only; `src/front/council/machine` checks signatures.
+//! proof hashes or signs has a fixed big-endian layout instead, which `docs/reference/council.md`
+//! defines. This module checks sizes only; `src/front/council/machine` checks signatures.
 
 mod amendment;
 mod block;

@@ -1,7 +1,7 @@
 //! DeCube's wire format, with which foreign peers exchange deltas: frames, and JSON messages.
 //!
-//! `docs/decube.md` specifies it. Signatures are only taken apart here; `front/decube` verifies
-//! and creates them.
+//! `docs/reference/decube.md` specifies it. Signatures are only taken apart here; `front/decube`
+//! verifies and creates them.
 //!
 //! | Module | Purpose |
 //! |---|---|

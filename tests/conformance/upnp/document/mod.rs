@@ -11,7 +11,7 @@ use roundel::wire::ssdp::ConfigId;
 use super::{BOARD_ADDRESS, lint, request};
 use crate::fake::{Setup, UnservedBoard, unserved};
 
-const MANUAL: &str = include_str!("../../../../docs/upnp.md");
+const MANUAL: &str = include_str!("../../../../docs/starting/query-with-upnp.md");
 
 fn board(name: &str) -> (UnservedBoard, Description) {
     let described = device::describe(&Id::of(b"board"), &name.parse().unwrap());
@@ -118,11 +118,11 @@ fn manual_has_the_tables_of_actions_and_errors() {
     let actions = device::markdown(&Table::standard());
     assert!(
         MANUAL.contains(&actions),
-        "put this into docs/upnp.md:\n{actions}"
+        "put this into docs/starting/query-with-upnp.md:\n{actions}"
     );
     let errors = control::error_table();
     assert!(
         MANUAL.contains(&errors),
-        "put this into docs/upnp.md:\n{errors}"
+        "put this into docs/starting/query-with-upnp.md:\n{errors}"
     );
 }
