@@ -8,10 +8,12 @@
 //! | `s3` | a file through S3 |
 //! | `crash` | killed boards, and their restart from disk; the demo |
 //! | `erase` | boards that are erased or reset |
+//! | `release` | the stores that earlier releases have written |
 
 mod call;
 mod crash;
 mod erase;
+mod release;
 mod ring;
 mod s3;
 mod upnp;

@@ -120,7 +120,7 @@ impl Ring {
 
 /// Returns an unused port below Linux's ephemeral range, so that no client takes it while its
 /// board restarts.
-fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = 20_000 + (std::process::id() % 250) as u16 * 40;
     let is_free = |port: &u16| {

@@ -41,7 +41,7 @@ use self::mishap::MISHAPS;
 use crate::ROUNDEL;
 use crate::house::{GRACE_TIME, House, TIME_MAX};
 
-const PREVIOUS_RELEASE: &str = "9736fbc";
+const PREVIOUS_RELEASE: &str = "249249f";
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
