@@ -255,7 +255,6 @@ fn ring_forms_with_80_percent_multicast_loss() {
 }
 
 #[test]
-#[ignore = "a further variant: ./tests/run --long"]
 fn ring_forms_and_works_over_a_slow_lossy_reordering_network() {
     let lab = Lab::new(ROUNDEL, "switch", 5);
     let switch = lab.switch(FaultPlan {

@@ -95,7 +95,6 @@ fn board_exits_with_advice_when_store_is_corrupted_twice_in_a_row() {
 }
 
 #[test]
-#[ignore = "a further variant: ./tests/run --long"]
 fn corrupt_record_is_restored_from_replica_reported_and_never_served() {
     let lab = Lab::new(ROUNDEL, "damage", 3);
     let mut nodes = ring::form(&lab, 0..3);

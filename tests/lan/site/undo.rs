@@ -93,7 +93,6 @@ fn back_up_and_attack(home: &Home, aunt: &Home) -> Vec<File> {
 }
 
 #[test]
-#[ignore = "a further variant: ./tests/run --long"]
 fn stolen_key_destroys_neither_the_backup_nor_its_copy() {
     let internet = Internet::new(ROUNDEL, "site-undo");
     let labs = [
