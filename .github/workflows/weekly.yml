@@ -1,4 +1,5 @@
 # Runs `./tests/run --long` once a week. It is split by target, because a job may take six hours at most.
+# Each job prints the new seed of its property tests.
 name: Weekly
 
 on:
@@ -26,6 +27,20 @@ jobs:
     uses: ./.github/workflows/ci.yml
     with:
       targets: ${{ matrix.targets }}
+
+  # Advisories, licences, duplicates and sources, by the rules in .cargo/deny.toml.
+  dependencies:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+
+      - name: Check the dependencies
+        run: |
+          cargo install --locked cargo-deny
+          cargo deny --locked check
 
   # Fails if the code has moved away from the recorded profile (image/pgo/readme.md).
   profile:
