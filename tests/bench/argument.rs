@@ -26,7 +26,7 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value_t = 5,
           value_parser = clap::value_parser!(u32).range(1..=100))]
     pub reps: u32,
-    /// The same for rows 54 and 55, which take minutes [default: --reps].
+    /// The same for row 54, which takes minutes [default: --reps].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub growth_reps: Option<u32>,
     /// How long each load lasts.
@@ -68,7 +68,7 @@ pub struct FileArgs {
     /// The program of Garage 2.2.
     #[arg(long, value_name = "FILE", env = "GARAGE_BINARY")]
     pub garage: Option<PathBuf>,
-    /// An earlier roundel, for rows 43, 48, 63 and 64. The last two need one that stores files.
+    /// An earlier roundel, for rows 63, 64 and 68. It must be one that stores files.
     #[arg(long, value_name = "FILE")]
     pub previous_binary: Option<PathBuf>,
     /// The size of the large object in rows 31, 32, 37 to 39, 41, 56, 59, 63 and 67.

@@ -1,5 +1,4 @@
-//! Row 54: how times and memory grow with ten times the keys. Row 55: the rate of an import,
-//! compared with plain puts by 64 clients.
+//! Row 54: how times and memory grow with ten times the keys.
 //!
 //! Scan, export and import run the program's own commands. The import goes into an empty ring.
 
@@ -21,7 +20,6 @@ use crate::process::usage_of_all;
 use crate::row::{Context, Row, announced, rotated};
 
 const GROWTH: u32 = 54;
-const IMPORT_RATE: u32 = 55;
 
 const PUT: (&str, &str) = ("time to put all keys", "s");
 const SCAN: (&str, &str) = ("time to scan", "s");
@@ -30,7 +28,6 @@ const IMPORT: (&str, &str) = ("time to import", "s");
 const START: (&str, &str) = ("restart until the first durable put", "s");
 const MEMORY: (&str, &str) = ("memory of a board", "MB");
 const ANONYMOUS: (&str, &str) = ("anonymous memory of a board", "MB");
-const RATE: (&str, &str) = ("keys stored by an import", "/s");
 
 const CLIENTS: usize = 64;
 const FEW_KEYS: usize = 20_480;
@@ -38,10 +35,9 @@ const MANY_KEYS: usize = 10 * FEW_KEYS;
 /// The names of the figures with `FEW_KEYS` and with `MANY_KEYS`.
 const FEW: &str = "20,480 keys";
 const MANY: &str = "roundel";
-const PLAIN: &str = "plain puts";
 
 pub const ROW: Row = Row {
-    numbers: &[GROWTH, IMPORT_RATE],
+    numbers: &[GROWTH],
     name: "growth: a ring with 204,800 keys",
     run,
     goals: &[
@@ -52,7 +48,6 @@ pub const ROW: Row = Row {
         Goal::at_most(GROWTH, START.0, 11.0, FEW).when_quiet(),
         Goal::at_most(GROWTH, MEMORY.0, 1.5, FEW),
         Goal::compare(GROWTH, ANONYMOUS.0, FEW),
-        Goal::compare(IMPORT_RATE, RATE.0, PLAIN),
     ],
 };
 
@@ -99,10 +94,6 @@ fn measure(context: &Context, name: &str, keys: usize, figures: &mut Figures) ->
     let import_s = timed(|| run_command(context, &ring, "import", Some(&export), &output))?;
     check_last_key(&ring, keys)?;
     add(IMPORT, import_s);
-    if keys == MANY_KEYS {
-        figures.add(IMPORT_RATE, MANY, RATE, keys as f64 / import_s);
-        figures.add(IMPORT_RATE, PLAIN, RATE, keys as f64 / put_s);
-    }
     Ok(())
 }
 

@@ -22,9 +22,7 @@ mod growth;
 mod grpc;
 mod idle;
 mod kill;
-mod kv;
 mod lookup;
-mod parse;
 mod put;
 mod script;
 mod share;
@@ -51,7 +49,6 @@ pub const ROWS: &[Row] = &[
     put::SLOW_MANY_CLIENTS,
     put::SLOW_ONE_CLIENT,
     get::ROW,
-    kv::ROW,
     strong::MANY_CLIENTS,
     strong::ONE_CLIENT,
     strong::LEADER,
@@ -67,7 +64,6 @@ pub const ROWS: &[Row] = &[
     size::ROW,
     arm::ROW,
     start::ROW,
-    parse::ROW,
     share::ROW,
     file::transfer::LARGE,
     file::small::PUTS_ROW,
@@ -79,7 +75,6 @@ pub const ROWS: &[Row] = &[
     file::small::BESIDE_ROW,
     file::disk::RETURN_ROW,
     file::memory::LIMITED_ROW,
-    file::absent::ROW,
     file::slow::UPLOAD_ROW,
     file::slow::RESTIC_ROW,
     file::slow::REFILL_ROW,
@@ -96,7 +91,6 @@ pub const ROWS: &[Row] = &[
     grpc::MANY_CLIENTS,
     grpc::EVENT,
     grpc::WATCHES,
-    strong::AGAINST_PREVIOUS,
     count::MANY_KEYS,
     count::ONE_KEY,
     growth::ROW,

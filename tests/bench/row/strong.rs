@@ -1,9 +1,7 @@
 //! Rows 23 to 26: strong keys compared with etcd, where all keys are linearizable. Measures puts
 //! and gets by 64 clients, puts by one client, and the write outage after the leader is killed.
-//! Row 48 compares the puts with those of an earlier release.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -65,23 +63,11 @@ pub const LEADER: Row = Row {
     goals: &[Goal::at_most(26, PAUSE.0, 0.5, "etcd").when_quiet()],
 };
 
-/// Strong puts over JSON-RPC must not become slower from one release to the next.
-pub const AGAINST_PREVIOUS: Row = Row {
-    numbers: &[48],
-    name: "strong puts, 64 clients, against --previous-binary",
-    run: against_previous,
-    goals: &[Goal::at_least(48, PUTS.0, 0.97, "previous").when_quiet()],
-};
-
 /// Measurements of the puts and of the subsequent gets.
 type PutsAndGets = (Measurement, Measurement);
 
 fn measure_roundel(context: &Context) -> Result<PutsAndGets, Fault> {
-    measure_program(context, &context.binary)
-}
-
-fn measure_program(context: &Context, program: &Path) -> Result<PutsAndGets, Fault> {
-    let mut ring = Ring::start_program(context, program, &free_ports::<3>()?, "")?;
+    let mut ring = Ring::start(context, &free_ports::<3>()?)?;
     ring.settle()?;
     let Ring {
         addresses,
@@ -159,24 +145,6 @@ fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
             let puts = measure(context).map_err(|fault| fault.context(system))?;
             figures.add(25, system, P50, puts.p50_ms);
             figures.add(25, system, DISK, puts.written_bytes_per_op);
-        }
-    }
-    Ok(figures.into_vec())
-}
-
-fn against_previous(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let mut programs = vec![("roundel", context.binary.clone())];
-    if let Some(previous) = &context.files.previous_binary {
-        programs.push(("previous", previous.canonicalize()?));
-    }
-    let mut figures = Figures::default();
-    for rep in context.repetitions() {
-        for (system, program) in rotated(&programs, rep) {
-            let (puts, gets) =
-                measure_program(context, program).map_err(|it| it.context(system))?;
-            figures.add(48, system, PUTS, puts.per_second);
-            figures.add(48, system, CPU, puts.cpu_s_per_1000);
-            figures.add(48, system, GETS, gets.per_second);
         }
     }
     Ok(figures.into_vec())

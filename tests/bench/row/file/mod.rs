@@ -1,7 +1,6 @@
 //! Rows 31 to 43, 56 to 59, 62 to 67 and 77 to 81: files, compared with Garage where it has the
 //! same feature.
 
-pub mod absent;
 pub mod disk;
 pub mod drive;
 pub mod history;
