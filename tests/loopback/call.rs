@@ -3,8 +3,10 @@
 use std::net::UdpSocket;
 
 use roundel_test_support::client::{self, Response};
+use roundel_test_support::process;
 use serde_json::json;
 
+use crate::ROUNDEL;
 use crate::ring::{BOARDS, DEADLINE, Ring};
 
 #[test]
@@ -49,5 +51,18 @@ fn a_script_defined_on_one_board_runs_on_the_others() {
     ring.call(0, "set_method", json!({"name": "double", "code": code}));
     for board in 1..BOARDS {
         assert_eq!(ring.call(board, "double", json!(21)), 42);
+    }
+}
+
+#[test]
+fn boards_show_each_other_the_build_that_the_program_prints() {
+    let program = process::command(ROUNDEL).arg("--version").output();
+    let printed = String::from_utf8(program.unwrap().stdout).unwrap();
+    let version = printed.trim().strip_prefix("roundel ").unwrap();
+    let id = version.strip_prefix(concat!(env!("CARGO_PKG_VERSION"), "+"));
+    assert!(id.is_some_and(|id| id.len() == 7), "{version}");
+    let state = Ring::unconfigured("build", 2).call(0, "get_cluster_state", json!({}));
+    for node in state["cluster"]["nodes"].as_array().unwrap() {
+        assert_eq!(node["version"], version);
     }
 }

@@ -90,10 +90,13 @@ fn connect(to: SocketAddr, is_tls: bool) -> Box<dyn Socket> {
     if !is_tls {
         return Box::new(stream);
     }
-    let config = ClientConfig::builder()
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyCertificate))
-        .with_no_client_auth();
+    let config =
+        ClientConfig::builder_with_provider(Arc::new(roundel::runtime::tls::provider(true)))
+            .with_safe_default_protocol_versions()
+            .expect("the provider has both versions")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AnyCertificate))
+            .with_no_client_auth();
     let tls = ClientConnection::new(Arc::new(config), to.ip().into());
     Box::new(StreamOwned::new(tls.expect("a valid name"), stream))
 }

@@ -122,10 +122,13 @@ impl Cell {
         if !self.is_tls {
             return Box::new(stream);
         }
-        let mut config = ClientConfig::builder()
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate))
-            .with_no_client_auth();
+        let mut config =
+            ClientConfig::builder_with_provider(Arc::new(roundel::runtime::tls::provider(true)))
+                .with_safe_default_protocol_versions()
+                .expect("the provider has both versions")
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(AnyCertificate))
+                .with_no_client_auth();
         config.alpn_protocols = vec![if self.is_grpc { "h2" } else { "http/1.1" }.into()];
         let connector = TlsConnector::from(Arc::new(config));
         let stream = connector.connect(self.to.ip().into(), stream).await;
