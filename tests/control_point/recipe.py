@@ -14,6 +14,7 @@ import ssl
 import subprocess
 import sys
 import tempfile
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -93,8 +94,10 @@ def recipe(heading: str) -> str:
     text = re.sub(r"BOARD\d?:38400", ENDPOINT, UNTESTED.pop(heading))
     name = f"recipe-{len(UNTESTED)}"
     prose = " ".join(text.split())
-    if token := re.search(r"token with the scope `(\w+)`", prose):
-        text = text.replace("TOKEN", call("create_token", name=name, scope=token[1])["token"])
+    if token := re.search(r"token with the scope `(\w+)`(?: for the bucket `(.+?)`)?", prose):
+        limit = {"bucket": token[2]} if token[2] else {}
+        created = call("create_token", name=name, scope=token[1], **limit)
+        text = text.replace("TOKEN", created["token"])
     if hook := re.search(r"webhook for the (key|prefix) `(.+?)`", prose):
         path = call("create_hook", name=name, **{hook[1]: hook[2]})["path"]
         text = text.replace("/hook/SECRET", path)
@@ -114,6 +117,9 @@ def render(template: str, **variables: object) -> str:
     """Renders a Home Assistant template."""
     environment = jinja2.Environment(undefined=jinja2.StrictUndefined)
     environment.filters["is_number"] = lambda text: bool(re.fullmatch(r"-?[\d.]+\s*", text))
+    environment.filters["regex_search"] = lambda text, find: bool(re.search(find, text))
+    environment.filters["regex_findall"] = lambda text, find: re.findall(find, text)
+    environment.filters["timestamp_utc"] = lambda it: datetime.fromtimestamp(it, UTC).isoformat()
     return environment.from_string(template).render(variables)
 
 
@@ -130,6 +136,38 @@ def check_home_assistant_sensor(heading: str) -> None:
     expect(render(sensor["value_template"], value=body), "23.5")
     call("remove", key="sensor/attic")
     expect(render(sensor["availability"], value=poll(404)), "False")
+
+
+def check_home_assistant_health() -> None:
+    (rest,) = configs(recipe("Show the ring's health and room"))[0]["rest"]
+    answer = json.loads(send(rest["method"], rest["resource"], rest["headers"], rest["payload"]))
+    health, room = rest["sensor"]
+    expect(render(health["value_template"], value_json=answer), call("get_health")["verdict"])
+    assert int(render(room["value_template"], value_json=answer)) > 0
+    attributes = answer[health["json_attributes_path"].removeprefix("$.")]
+    assert all(name in attributes for name in health["json_attributes"])
+    for sensor in rest["sensor"]:
+        expect(render(sensor["availability"], value_json=answer), "True")
+        expect(render(sensor["availability"], value_json={"error": {}}), "False")
+        expect(render(sensor["availability"]), "False")
+
+
+def check_home_assistant_backup() -> None:
+    sensor = configs(recipe("Show a computer's last backup"))[0]["sensor"][0]
+    bucket, key = sensor["resource"].split("/")[-2:]
+
+    def poll(method: str, status: int) -> str:
+        return send(method, sensor["resource"], sensor["headers"], "", sensor["verify_ssl"], status)
+
+    call("set_bucket", bucket=bucket)
+    expect(render(sensor["availability"], value=poll("GET", 404)), "False")
+    call("put_object", bucket=bucket, key=key, text="state=failed\ngood_s=0\nfiles=0\n")
+    expect(render(sensor["availability"], value=poll("GET", 200)), "False")
+    call("put_object", bucket=bucket, key=key, text="state=good\r\ngood_s=1798761600\r\n")
+    body = poll("GET", 200)
+    expect(render(sensor["availability"], value=body), "True")
+    expect(render(sensor["value_template"], value=body), "2027-01-01T00:00:00+00:00")
+    poll("DELETE", 401)
 
 
 def check_home_assistant_command() -> None:
@@ -226,6 +264,8 @@ def main(directory: Path) -> None:
     queries = check_alerts() + check_dashboard(directory)
     metrics = set(re.findall(r"roundel_\w+", " ".join(queries)))
     check_home_assistant_sensor("Read a key")
+    check_home_assistant_health()
+    check_home_assistant_backup()
     check_home_assistant_command()
     check_esphome()
     check_shelly()

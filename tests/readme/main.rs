@@ -37,8 +37,10 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 48] = [
+const PAGES: [(&str, &str); 54] = [
     ("README.md", include_str!("../../README.md")),
+    ("CHANGELOG.md", include_str!("../../CHANGELOG.md")),
+    page!("readme"),
     page!("starting/concepts"),
     page!("starting/install"),
     page!("starting/set-up-a-pi"),
@@ -46,6 +48,7 @@ const PAGES: [(&str, &str); 48] = [
     page!("reference/command-line"),
     page!("reference/configuration"),
     page!("starting/getting-started"),
+    page!("starting/daily-backup"),
     page!("starting/get-files-back"),
     page!("reference/backup-job"),
     page!("starting/use-the-web-page"),
@@ -53,6 +56,8 @@ const PAGES: [(&str, &str); 48] = [
     page!("reference/problems"),
     page!("starting/play-media"),
     page!("developing/json-rpc"),
+    page!("reference/methods"),
+    page!("reference/method-examples"),
     page!("developing/http"),
     page!("starting/store-files"),
     page!("starting/undo-mistakes"),
@@ -84,6 +89,7 @@ const PAGES: [(&str, &str); 48] = [
     page!("reference/security"),
     page!("reference/performance"),
     page!("operating/troubleshooting"),
+    page!("operating/export-keys"),
     page!("developing/contributing"),
     page!("developing/decisions"),
 ];
@@ -334,8 +340,7 @@ fn manual_commands_produce_documented_output() {
 
 #[test]
 fn manual_lists_every_method_with_curl_example() {
-    let page = page("docs/developing/json-rpc.md");
-    let curls = steps(page).into_iter();
+    let curls = steps(page("docs/reference/method-examples.md")).into_iter();
     let curls: Vec<Step> = curls.filter(|it| it.command.starts_with("curl ")).collect();
     for method in Table::standard().methods() {
         let named = format!("\"method\":\"{}\"", method.name);
@@ -345,11 +350,6 @@ fn manual_lists_every_method_with_curl_example() {
             method.name
         );
     }
-    let table = Table::standard().markdown();
-    assert!(
-        page.contains(&table),
-        "put this into docs/developing/json-rpc.md:\n{table}"
-    );
     for (name, text) in PAGES {
         let silent = steps(text).into_iter().find(|step| step.parts.is_empty());
         assert_eq!(
@@ -357,6 +357,18 @@ fn manual_lists_every_method_with_curl_example() {
             "{name}: each command shows parts of its answer"
         );
     }
+}
+
+/// With `ROUNDEL_BLESS=1`, the test writes the table.
+#[test]
+fn reference_has_the_table_of_methods() {
+    let name = "docs/reference/methods.md";
+    let (introduction, _) = page(name).split_once("| Method |").unwrap();
+    let expected = introduction.to_owned() + &Table::standard().markdown();
+    if std::env::var_os("ROUNDEL_BLESS").is_some() {
+        return fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join(name), expected).unwrap();
+    }
+    assert!(page(name) == expected, "write {name} with ROUNDEL_BLESS=1");
 }
 
 /// Appends all Rust sources below `directory` to `all`, joining continued string literals as they
@@ -395,17 +407,39 @@ fn troubleshooting_messages_exist_in_source() {
 }
 
 #[test]
-fn every_page_is_checked_and_listed_in_readme() {
+fn every_page_is_checked_and_listed_in_the_index() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-    for entry in fs::read_dir(docs).unwrap() {
-        let name = format!("docs/{}", entry.unwrap().file_name().to_string_lossy());
-        if name.ends_with(".md") {
-            assert!(
-                PAGES.iter().any(|it| it.0 == name),
-                "{name} is not in PAGES"
-            );
-            assert!(page("README.md").contains(&name), "README lacks {name}");
+    let names = |folder: &str| -> BTreeSet<String> {
+        let entries = fs::read_dir(docs.join(folder)).unwrap();
+        BTreeSet::from_iter(entries.map(|it| it.unwrap().file_name().into_string().unwrap()))
+    };
+    let mut folders = names("");
+    assert!(folders.remove("readme.md"));
+    assert_eq!(
+        Vec::from_iter(&folders),
+        ["developing", "operating", "reference", "starting"]
+    );
+    for folder in folders {
+        for name in names(&folder).iter().filter(|it| it.ends_with(".md")) {
+            let name = format!("{folder}/{name}");
+            let is_checked = PAGES.iter().any(|it| it.0 == format!("docs/{name}"));
+            assert!(is_checked, "{name} is not in PAGES");
+            let is_listed = page("docs/readme.md").contains(&format!("({name})"));
+            assert!(is_listed, "the index lacks {name}");
         }
+    }
+}
+
+#[test]
+fn pages_that_the_source_names_exist() {
+    let (root, mut text) = (Path::new(env!("CARGO_MANIFEST_DIR")), String::new());
+    read_sources(&root.join("src"), &mut text);
+    let words = text.split(|it: char| !it.is_alphanumeric() && !"/-.".contains(it));
+    let words = words.map(|it| it.trim_end_matches('.'));
+    let names = Vec::from_iter(words.filter(|it| it.starts_with("docs/") && it.ends_with(".md")));
+    assert!(names.len() > 10, "{names:?}");
+    for name in names {
+        assert!(root.join(name).is_file(), "{name} does not exist");
     }
 }
 

@@ -522,7 +522,7 @@ impl Service {
                 "start a board with `roundel run`; it joins by itself".to_owned()
             }
             Some(known) => format!("did you mean '{known}'?"),
-            None => "docs/developing/json-rpc.md lists the methods".to_owned(),
+            None => "docs/reference/methods.md lists the methods".to_owned(),
         };
         Failure::new(
             Code::MethodNotFound,

@@ -292,12 +292,12 @@ fn remedy_for(code: i64, data: &Value) -> (Kind, String) {
         ),
         CODE_METHOD_NOT_FOUND => (
             Kind::Failed,
-            "check the method name in docs/developing/json-rpc.md; the board may run an older \
+            "check the method name in docs/reference/methods.md; the board may run an older \
              release",
         ),
         CODE_INVALID_PARAMS | CODE_INVALID_REQUEST | CODE_BAD_DESTINATION => (
             Kind::Failed,
-            "correct the request; docs/developing/json-rpc.md has an example for every method",
+            "correct the request; docs/reference/method-examples.md shows a call of every method",
         ),
         CODE_MOVED => (
             Kind::Failed,
