@@ -248,6 +248,8 @@ impl BlockWriter {
         let is_patient = self.grouping.is_patient();
         let published = publish(&Vec::from_iter(files), &mut self.directories, is_patient);
         let published = published.map_err(refusal);
+        let shared = Arc::clone(&self.inventory.shared);
+        let _queueing = lock(&shared.queueing_group);
         for (id, mut batch, files) in group {
             match files.and(published.clone()) {
                 Ok(()) => {
@@ -255,8 +257,7 @@ impl BlockWriter {
                     self.commit(id, batch);
                 }
                 Err(error) => {
-                    let waiting = &self.inventory.shared.commits_waiting;
-                    waiting.release(group::size(&batch).1);
+                    shared.commits_waiting.release(group::size(&batch).1);
                     let _ = self.replies.send(StoreReply::Stored(id, Err(error)));
                 }
             }

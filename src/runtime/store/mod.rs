@@ -364,6 +364,8 @@ struct Shared {
     /// The totals, as persisted.
     counts: Mutex<Counts>,
     blocks: BlockThread,
+    /// Held while the block thread queues the batches of a group, so that they share one commit.
+    queueing_group: Mutex<()>,
     prober: probe::Prober,
     /// The database of a previous store, while it is taken over.
     previous: Mutex<Option<Db>>,

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use roundel_base::limit;
 use roundel_base::store::{Batch, StoreId};
+use roundel_base::sync::lock;
 
 use super::Committer;
 use crate::store::group;
@@ -85,6 +86,8 @@ impl Committer {
     pub(super) fn next_batches(&mut self) -> Option<Vec<(StoreId, Batch)>> {
         let mut group = Gathered::default();
         group.add(self.carried.take().or_else(|| self.next_batch())?);
+        // The first block of a group wakes this thread before the others are queued.
+        drop(lock(&self.shared.queueing_group));
         let (expected, began) = (std::mem::take(&mut self.expected), Instant::now());
         let mut last_arrival = began;
         loop {
