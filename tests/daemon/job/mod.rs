@@ -95,6 +95,7 @@ on_both! {
     restore_takes_a_day_and_a_folder_and_is_not_backed_up,
     restore_checks_the_room_and_judges_errors_by_their_text,
     cloud_files_are_left_out_where_restic_can,
+    own_folder_is_left_out_and_yes_is_an_answer,
 }
 
 #[test]

@@ -201,6 +201,17 @@ cloud_files_are_left_out_where_restic_can() {
     [ -e home/excluded ]
 }
 
+own_folder_is_left_out_and_yes_is_an_answer() {
+    paste_block
+    printf '%s\n' "${backup%/roundel/*}" "$HOME/Documents" "$HOME/Gone" >"$backup/folders"
+    echo kept >"${backup%/roundel/*}/settings"
+    job_fails now
+    echo Yes | job repair
+    restic_of_job ls latest >listed
+    has listed /settings
+    if grep /backups/laptop listed; then return 1; fi
+}
+
 # An earlier job uploads its report without a hash, and lacks some files until the block is pasted again.
 job_of_an_earlier_release_still_reports() {
     paste_block

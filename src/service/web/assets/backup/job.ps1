@@ -20,7 +20,7 @@ $damage = 'not found in (repository|pack)|ciphertext verification|wrong (data|ha
 function Save([string]$name, [string[]]$lines = @()) { [IO.File]::WriteAllLines("$here/$name", [string[]]@($lines | Where-Object { $_ })) }
 function Load([string]$name) { if ([IO.File]::Exists("$here/$name")) { [IO.File]::ReadAllLines("$here/$name") -ne '' } }
 function Number([string]$name) { [long]"0$(Load $name)" }
-function Agrees([string]$question) { $mode -eq 'repair' -and (Read-Host "$question [y/N]") -eq 'y' }
+function Agrees([string]$question) { $mode -eq 'repair' -and (Read-Host "$question [y/N]") -match '^ *y(es)? *$' }
 
 function Request([string]$to, [string]$path, [string[]]$options = @()) {
     curl.exe -q -fks --noproxy '*' --connect-timeout 5 -m 60 @options "https://${to}/$path"
@@ -312,7 +312,8 @@ function BackUp {
     }
     if ($mode -eq 'repair') { Save check-options }
     foreach ($try in 1, 2) {
-        $lines = @(Restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp "--exclude=$here/pack*" @options)
+        # A job's own folder, once restored, would bring back a key and a state that no longer hold.
+        $lines = @(Restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp --exclude AppData/Local/roundel/backups "--exclude=$here" @options)
         if (-not $script:isStalled) { break }
         'The board stopped answering.'
         FindRing

@@ -214,7 +214,7 @@ finish() {
 }
 
 agrees() {
-    [ "$mode" = repair ] && printf '%s [y/N] ' "$1" && read -r answer && [ "$answer" = y ]
+    [ "$mode" = repair ] && printf '%s [y/N] ' "$1" && read -r answer && echo "$answer" | grep -qixE ' *y(es)? *'
 }
 
 has_file() {
@@ -331,8 +331,9 @@ summary() {
 back_up() {
     # Without this option, restic downloads every file that is only in the cloud.
     if restic backup --help | grep -q exclude-cloud-files; then set -- --exclude-cloud-files "$@"; fi
+    # A job's own folder, once restored, would bring back a key and a state that no longer hold.
     restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude .cache \
-        --exclude "$PWD/pack*" --exclude "$PWD/damaged-*" "$@" 2>errors |
+        --exclude .config/roundel/backups --exclude "$(pwd -P)" "$@" 2>errors |
         grep '"snapshot_id"' >summary || :
     grep -ac '"during":"archival"' errors >locked || :
     sed 's/.*"item":\(".*"\)}$/Cannot read \1/' errors | sort -u | head -n 50
