@@ -12,10 +12,12 @@
 //! | `upkeep` | keeps the records current, and ends the keys that a job has replaced |
 //! | `list` | the list of backups that every reader shows |
 //! | `method` | the owner's decisions |
+//! | `portable` | what travels with an off-site copy |
 
 mod evidence;
 mod list;
 mod method;
+mod portable;
 mod record;
 mod report;
 mod upkeep;

@@ -22,10 +22,10 @@ use crate::setting::{Setting, Table};
 /// The characters of a bucket's name that the page uses in the name of a job's key.
 const KEY_NAME_CHARS_MAX: usize = 40;
 /// The keys in one record.
-const KEYS_MAX: usize = 16;
+pub(super) const KEYS_MAX: usize = 16;
 
 /// What the ring has last seen of a backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) bucket: String,
     /// The S3 keys that the backup is known to use: the one in its job's report, or else those that

@@ -3,7 +3,7 @@
 //! They hold no credential and no device, since the keeper can read them. It could also change
 //! them, so whatever would run by itself comes back paused.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -36,6 +36,18 @@ struct BucketSettings {
     history: Option<History>,
     /// The parameter of `expect_writes`.
     every_s: Option<u64>,
+    #[serde(default)]
+    backup: PortableBackup,
+}
+
+/// The state of a backup that its files do not show.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PortableBackup {
+    /// The ids of the S3 keys that it uses, without their secrets. A new ring lacks these keys, and
+    /// so reports the backup as stopped.
+    pub(crate) keys: BTreeSet<String>,
+    pub(crate) is_retired: bool,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -67,8 +79,12 @@ impl Portable<'_> {
         for (name, _) in objects.buckets().await? {
             if is_included(&name) {
                 let history = objects.nearest::<Settings>(&name).await?.map(History::from);
-                let every_s = self.0.notifier().expected_s(&name);
-                buckets.insert(name.to_string(), BucketSettings { history, every_s });
+                let settings = BucketSettings {
+                    history,
+                    every_s: self.0.notifier().expected_s(&name),
+                    backup: self.0.backups().export(&name),
+                };
+                buckets.insert(name.to_string(), settings);
             }
         }
         let mut program = self.program_lists();
@@ -93,7 +109,7 @@ impl Portable<'_> {
         context: &CallContext,
     ) -> Result<Option<String>, Failure> {
         let objects = self.0.objects();
-        for (name, BucketSettings { history, every_s }) in &settings.buckets {
+        for (name, bucket) in &settings.buckets {
             let Ok(name) = BucketName::new(name) else {
                 continue;
             };
@@ -108,13 +124,16 @@ impl Portable<'_> {
                 }
                 None => continue,
             };
-            if let Some(History { keep_s, warn }) = history {
+            if let Some(History { keep_s, warn }) = bucket.history {
                 let params = json!({"bucket": target.as_str(), "keep_s": keep_s, "warn": warn});
                 self.apply("_set_history", &params, context).await?.ok();
             }
-            if let Some(every_s) = every_s.filter(|_| *target == name) {
+            if let Some(every_s) = bucket.every_s.filter(|_| *target == name) {
                 let params = json!({"bucket": target.as_str(), "every_s": every_s});
                 self.apply("_expect_writes", &params, context).await?.ok();
+            }
+            if is_new_ring && *target == name {
+                self.0.backups().import(target, &bucket.backup).await?;
             }
         }
         restored

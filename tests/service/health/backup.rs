@@ -299,3 +299,42 @@ fn copy_for_another_ring_is_never_stopped() {
         }
     });
 }
+
+#[test]
+fn new_ring_reports_a_restored_phone_as_stopped_and_keeps_a_computer_retired() {
+    for is_phone in [true, false] {
+        in_ring(1, async move || {
+            if is_phone {
+                let key = insist(0, "make_s3_key", json!(["write"])).await;
+                insist(0, "expect_writes", json!([PRIVATE, 3_000])).await;
+                assert!(credential::send(FIRST, "PUT /dav/private/a.jpg", &key, true).await < 300);
+                assert_state("good", &[]).await;
+            } else {
+                set_up().await;
+                insist(0, "retire_backup", json!([PRIVATE])).await;
+            }
+            add_ring(1).await;
+            line::pair(0, 1).await;
+            insist(0, "set_site", json!({"name": "site1", "share": "*"})).await;
+            let keep = json!({"site": "site0", "share": "*", "max_bytes": 1 << 30});
+            insist(1, "set_copy", keep).await;
+            sleep(SECOND * 120).await;
+            FIRST.kill();
+
+            let home = add_ring(2).await;
+            let invitation = line::invite(home, 1).await;
+            let again = json!({"invitation": invitation, "name": "site0"});
+            insist(1, "add_site", again).await;
+            insist(home, "restore_copy", json!({"site": "site1", "share": "*"})).await;
+            sleep(SECOND * 180).await;
+            let list = insist(home, "get_backups", json!({})).await;
+            let state = if is_phone { "stopped" } else { "retired" };
+            assert_eq!(list["backups"][0]["state"], state, "{list}");
+            let health = insist(home, "get_health", json!({})).await;
+            let alerts = health["alerts"].as_array().unwrap().iter();
+            let own = alerts.filter(|it| it["subject"] == PRIVATE);
+            let codes = Vec::from_iter(own.map(|it| &it["code"]));
+            assert_eq!(codes, ["backup_stopped"][..usize::from(is_phone)]);
+        });
+    }
+}

@@ -116,7 +116,7 @@ export function invite({ port, sites }, site) {
       reveal(`Invitation for ${made.name}`, [
         `Copy it now, and send it privately. It works once, within ${duration(made.expires_s * 1000)}.`,
         copyable(made.invitation),
-        'On the other ring’s page, choose “Paste an invitation” under Sites.',
+        'On the other ring’s page, choose “Paste an invitation” under Sites. If it keeps the copy of your lost ring, choose “Pair again” there instead.',
         ...(through || isMapped ? [] : [`In your router, forward TCP port ${port} to this board. Never forward the port of this page.`])]);
     },
   });

@@ -163,7 +163,7 @@ function outgoing(site) {
  */
 function restores({ name, copies, ring_restore: whole }) {
   return [...whole ? [whole] : [], ...copies.filter((it) => it.restore && !it.part)].map((copy) => {
-    const next = copy === whole && copy.done && 'Under Backups, set up each computer and phone again if it has stopped.';
+    const next = copy === whole && copy.done && 'Under Backups, set up each computer and phone again. Get a new computer’s files back first, with Open.';
     /** @type {import('./dom.js').Action[]} */
     const resume = copy.stopped ? [['Continue', () => change(name, copy, {})]] : [];
     return {
