@@ -33,6 +33,8 @@ const STOP_DELAY: Duration = Duration::from_secs(1);
 const ROOT_POLLS: (u32, Duration) = (40, Duration::from_secs(15));
 const NOT_HANDED_OVER: &str = "It has records that it has set aside or has yet to take over. No \
     other board gets them. `roundel check` says more.";
+const ONE_BOARD_LEFT: &str = "Afterwards only one board has your files, and they are lost if its \
+    disk fails. To avoid that, add another board first.";
 const SCOPE: &str = "Its files, keys, password, cluster key and identity are deleted for good. \
     They are not overwritten, so special tools may still recover them. Disks that are not attached \
     keep their data. If somebody may have copied the cluster key, also revoke the board.";
@@ -80,7 +82,7 @@ impl Plan {
         let counter = |name| overview.counters.iter().find(|it| it.0 == name);
         let others = overview.members.iter().filter(|it| it.id != overview.id);
         let mut holders = others.filter(|it| it.standing.is_storage_member());
-        let has_holders = holders.clone().next().is_some();
+        let holder_count = holders.clone().count();
         let has_receiver = holders.any(|it| it.alive);
         let is_shut_out = matches!(
             status.activity,
@@ -89,7 +91,7 @@ impl Plan {
         let is_stopped = overview.state == NodeState::Stop;
         let is_diskless = overview.health.store == "diskless";
         let mut plan = Plan {
-            leaves: has_holders && !is_shut_out && !is_stopped,
+            leaves: holder_count > 0 && !is_shut_out && !is_stopped,
             ..Plan::default()
         };
         plan.warnings.push(if plan.leaves {
@@ -106,6 +108,9 @@ impl Plan {
                 megabytes(bytes)
             )
         });
+        if plan.leaves && holder_count == 1 {
+            plan.warnings.push(ONE_BOARD_LEFT.to_owned());
+        }
         if has_aside || status.has_foreign_store {
             plan.discards = true;
             plan.warnings.push(NOT_HANDED_OVER.to_owned());
