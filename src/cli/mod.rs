@@ -80,7 +80,8 @@ unauthorised, 6 condition not met or lock lost.";
 /// A replicated store of files and keys for Raspberry Pis. It needs no configuration: boards find
 /// each other by UPnP, and answer any UPnP control point.
 #[derive(Debug, Parser)]
-#[command(name = "roundel", version = roundel_node::VERSION, after_help = AFTER_HELP, max_term_width = 100)]
+#[command(name = "roundel", version = roundel_node::VERSION)]
+#[command(after_help = AFTER_HELP, max_term_width = 100)]
 pub struct Cli {
     #[command(subcommand)]
     verb: Verb,

@@ -170,6 +170,38 @@ fn resume_after_the_loss_of_the_key(browser: &Browser, root: &Path) {
     browser.wait_for_text("#computer-rows .state", "Good");
 }
 
+/// The job of an earlier release is marked until a new block has replaced it.
+fn renew_an_earlier_job(browser: &Browser, root: &Path) {
+    run(root, "sed -i 's/ job=3 / /' $backup/run; $backup/run now");
+    browser.wait_for_text("#computer-rows", "from an earlier release");
+    browser.wait_for_text("#computer-rows button.strong", "Renew");
+    browser.click("#computer-rows button.strong");
+    save_block(browser, root, FOLDER);
+    run(root, "sh <block");
+    browser.click("#notice-close");
+    browser.wait_for_text("#computer-rows button.strong", "Open");
+}
+
+/// After a leak, the main buttons replace the keys of the job and of the sheet.
+fn replace_the_keys_after_a_leak(browser: &Browser, root: &Path) {
+    browser.go("access");
+    browser.click("#key-replace");
+    browser.save_form();
+    browser.click("#notice-close");
+    browser.wait_for_text("#s3-rows", "OLDER THAN A REVOCATION");
+    browser.click("#s3-rows [aria-label^='Replace computer']");
+    browser.wait_for_text("#computer-rows button.strong", "Replace the key");
+    browser.click("#computer-rows button.strong");
+    save_block(browser, root, FOLDER);
+    run(root, "sh <block");
+    browser.click("#notice-close");
+    browser.wait_for_text("#computer-rows button.strong", "Recovery sheet");
+    browser.click("#computer-rows button.strong");
+    browser.click("#sheet-confirm");
+    browser.go("overview");
+    browser.wait_for_text("#verdict", "Healthy");
+}
+
 /// A phone gets a key for its own bucket, which *Retire* ends.
 fn back_up_and_retire_a_phone(browser: &Browser, root: &Path) {
     browser.go("backups");
@@ -283,6 +315,8 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         let count = "document.querySelectorAll('#s3-rows li').length === 2";
         browser.wait("the keys of the job and the sheet", count);
         resume_after_the_loss_of_the_key(&browser, root);
+        renew_an_earlier_job(&browser, root);
+        replace_the_keys_after_a_leak(&browser, root);
         back_up_and_retire_a_phone(&browser, root);
         assert_no_snapshot_lacks_the_folder(root);
         assert_loss_is_noticed_without_a_report(root);

@@ -61,7 +61,9 @@ fn each_button_of_a_board_sends_its_request_once_it_is_confirmed() {
 #[test]
 fn board_is_retired_after_a_question_and_no_view_probes_a_disk() {
     exclusive(|| {
-        let canned = CannedBoard::serve(CannedState::ring(2));
+        let mut state = CannedState::ring(2);
+        state.node(1)["version"] = json!("0.2.0+3fa9c1d");
+        let canned = CannedBoard::serve(state);
         let browser = Browser::start();
         browser.open(&canned.page());
         browser.run(
@@ -70,6 +72,8 @@ fn board_is_retired_after_a_question_and_no_view_probes_a_disk() {
         );
         browser.go("boards");
         browser.wait("the state of the data", "sent.includes('_get_data_state')");
+        let versions = "0.1.0 on board-000; 0.2.0+3fa9c1d on board-001";
+        browser.wait_for_text("#image-versions", versions);
         browser.click("#retire-board");
         browser.wait_for_text("#form-title", "Retire a board");
         browser.click("#form-go");

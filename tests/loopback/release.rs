@@ -30,7 +30,8 @@ const RELEASES: [(&str, Check); 6] = [
 ];
 
 fn call(board: &Daemon, method: &str, params: Value) -> Value {
-    until(method, DEADLINE, || board.call(method, params.clone()))
+    let attempt = || board.call(method, params.clone());
+    until(method, DEADLINE, || attempt().map_err(|it| it.to_string()))
 }
 
 fn get(board: &Daemon, key: &str) -> Value {

@@ -39,7 +39,10 @@ start() {
     "$program" run --interface lo --data data --cluster "release-$commit" --name attic \
         --key-file cluster.key >ready &
     board=$!
-    for _ in $(seq 100); do grep -qs ^ready ready && return || sleep 0.1; done
+    for _ in $(seq 100); do
+        if grep -qs ^ready ready; then return; fi
+        sleep 0.1
+    done
     exit 1
 }
 

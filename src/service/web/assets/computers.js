@@ -6,7 +6,7 @@ import { button, byId, copyable, render, report as tell } from './dom.js';
 import { ask, reveal } from './dialog.js';
 import { routeOf } from './object.js';
 import { commandOf } from './restic.js';
-import { openSheet } from './sheet.js';
+import { exposedSheetKeys, openSheet } from './sheet.js';
 import * as access from './access.js';
 import * as computer from './computer.js';
 import * as drive from './drive.js';
@@ -23,8 +23,8 @@ import * as unlock from './unlock.js';
 const REFRESH_MS = 5000;
 /** The first version of the job that has the modes `address` and `remove`. */
 const JOB_WITH_MODES = 2;
-/** The first one whose restore checks the room. */
-const JOB_WITH_ROOM_CHECK = 3;
+/** The one that this page installs. Its restore checks the room. */
+const CURRENT_JOB = 3;
 /** @type {Record<string, string>} */
 const NOTES = {
   stopped: 'The ring does not have this backup’s S3 key. Set it up again, or retire it if it is no longer needed. What was backed up is kept. If its program has a new key already, this ends when that uploads something new.',
@@ -87,12 +87,17 @@ function factsOf(backup) {
   return { ...common, Folders: job.folders.join(', '), 'Left out': left.join(', ') || 'Nothing', 'Last check': job.verified_ms ? ago(job.verified_ms) : 'None passed', ...warning };
 }
 
+/** @type {(backup: Backup) => boolean} */
+const hasOldJob = ({ job, state }) => job !== null && job.version < CURRENT_JOB && !['copy', 'retired', 'stopped'].includes(state);
+
 /**
  * Returns what can be done with a backup, and the label of the main step. A job without a key can neither restore nor repair.
  * @param {Backup} backup
  * @returns {[Step[], string]}
  */
-function stepsOf({ kind, state, job, keys, files, needs_sheet: needsSheet }) {
+function stepsOf(backup) {
+  const { kind, state, job, keys, files } = backup;
+  const needsSheet = backup.needs_sheet || exposedSheetKeys(backup).length > 0;
   const isRestic = kind !== 'files';
   /** @type {Step[]} */
   const reading = isRestic ? [['Open', (bucket) => unlock.open(bucket)], ['Recovery sheet', openSheet]] : [['Show the files', (bucket) => router.go(routeOf({ bucket, key: '' }))]];
@@ -104,18 +109,20 @@ function stepsOf({ kind, state, job, keys, files, needs_sheet: needsSheet }) {
   /** @type {Step} */
   const watch = ['Warning…', (bucket) => notify.askForDays(bucket, load)];
   const isExposed = keys.some((it) => it.in_use && it.exposed);
-  const word = isExposed ? 'Replace the key' : job ? 'Add a folder' : kind === 'job' ? again[0] : isRestic ? 'Renew' : files ? 'New password' : 'Show the steps again';
+  const word = isExposed ? 'Replace the key' : hasOldJob(backup) ? 'Renew' : job ? 'Add a folder' : kind === 'job' ? again[0] : isRestic ? 'Renew' : files ? 'New password' : 'Show the steps again';
   /** @type {Step[]} */
   const steps = [...reading, ...job ? /** @type {Step[]} */ ([['Restore everything', restore]]) : [], ...kind === 'job' ? /** @type {Step[]} */ ([['Repair', repair]]) : [], [word, renew], watch, end];
   const needsRepair = kind === 'job' && ['failed', 'overdue'].includes(state);
-  return [steps, needsRepair ? 'Repair' : isExposed ? word : needsSheet ? 'Recovery sheet' : isRestic ? 'Open' : ''];
+  return [steps, needsRepair ? 'Repair' : isExposed ? word : needsSheet ? 'Recovery sheet' : hasOldJob(backup) ? word : isRestic ? 'Open' : ''];
 }
 
 /** @param {{backup: Backup, facts: object}} row */
 function rowOf({ backup, facts }) {
   const { bucket, state } = backup;
   const [steps, main] = stepsOf(backup);
-  const notes = [NOTES[state], backup.needs_sheet && `${backup.sheet_outdated ? 'Its off-site copies have changed' : 'Its password may be only on that computer'}. Print the recovery sheet, and confirm that you have it.`];
+  const notes = [NOTES[state], backup.needs_sheet && `${backup.sheet_outdated ? 'Its off-site copies have changed' : 'Its password may be only on that computer'}. Print the recovery sheet, and confirm that you have it.`,
+    exposedSheetKeys(backup).length > 0 && 'The key on its recovery sheet is older than a revocation. Print a new sheet, and confirm it. That revokes the old key.',
+    hasOldJob(backup) && 'Its job is from an earlier release, and lacks some checks. Renew it on that computer.'];
   return make('li', { class: 'card', 'data-tone': inventory.toneOf(backup) || null },
     make('div', { class: 'head' }, make('h3', {}, inventory.titleOf(backup)), inventory.stateOf(backup)),
     make('dl', { class: 'facts' }, ...Object.entries(facts).map(([title, text]) => make('div', {}, make('dt', {}, title), make('dd', {}, text)))),
@@ -164,7 +171,7 @@ async function restore(bucket) {
   const job = (await inventory.find(bucket))?.job;
   if (!job) return openSheet(bucket);
   return reveal(`Restore ${bucket}`, ['For some files, an earlier day or another computer, choose Open instead.', ...pasting(job, bucket, 'restore'),
-    `It copies the last good backup into a new folder, and changes none of your files. ${job.version >= JOB_WITH_ROOM_CHECK ? 'It checks first that there is room.'
+    `It copies the last good backup into a new folder, and changes none of your files. ${job.version >= CURRENT_JOB ? 'It checks first that there is room.'
       : 'Check first that the disk has room for all of it: this computer’s job does not.'}`]);
 }
 

@@ -40,6 +40,14 @@ export function show({ image, hash }) {
   say(find('image-state'), `roundel ${image.version} for ${image.board}, with Linux ${image.kernel}.${went}`);
 }
 
+/** Names the version of each board while they differ. */
+export function showVersions({ nodes }) {
+  const versions = [...new Set(nodes.map((node) => node.version).filter(Boolean))];
+  const each = versions.map((version) => `${version} on ${nodes.filter((node) => node.version === version).map(called).join(', ')}`);
+  find('image-versions').hidden = versions.length < 2;
+  say(find('image-versions'), `The boards run different versions: ${each.join('; ')}.`);
+}
+
 async function ask(file) {
   complain('');
   button.disabled = true;

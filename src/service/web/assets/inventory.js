@@ -13,7 +13,7 @@ import { ago, bytes, icon, make, many } from './word.js';
  * @property {number} unreadable_folders
  * @property {number} unreadable_files
  * @property {number} linked_folders
- * @typedef {{access_key: string, scope: string, in_use: boolean, exposed: boolean}} Key
+ * @typedef {{access_key: string, name: ?string, scope: string, in_use: boolean, exposed: boolean}} Key
  * @typedef {object} Backup A row of `get_backups`.
  * @property {string} bucket
  * @property {'job' | 'restic' | 'files'} kind

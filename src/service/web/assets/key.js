@@ -81,7 +81,9 @@ export function findings(node, alerts) {
       + `page of that ring. Its id starts with ${grouped(node.hash.slice(0, 8))}.`,
     ...near.slice(0, 1).map(({ addr, port }) => ['Open that ring', () => location.assign(
       `http://${addr.includes(':') ? `[${addr}]` : addr}:${port}/presentation`)])]);
-    rows.push(['warn', 'If this board is for another home, do not accept it', 'With a password of its own, it can keep an off-site copy of that ring.', ['Set it up for another home', owner.enter]]);
+    // A password that was set with a code does not confirm the ring.
+    rows.push(session.owner ? ['warn', 'If this board is for another home, confirm it', 'It then stays a ring of its own, and can keep an off-site copy.', ['Confirm this ring', confirm]]
+      : ['warn', 'If this board is for another home, do not accept it', 'With a password of its own, it can keep an off-site copy of that ring.', ['Set it up for another home', owner.enter]]);
   } else if (session.access === 'provisional') {
     // A process on the board needs no password. Everyone else is guided by the set-up.
     rows.push(['warn', 'This ring trusts everyone on this network until you confirm it', '',
@@ -125,7 +127,7 @@ const warningsOf = (boards) => (risk.warning && boards.some((it) => risk.older?.
 function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
     `Its id is ${grouped(board.id)}; its own page shows the same. It gets `
-      + 'the same rights as the other boards.',
+      + 'the same rights as the other boards. Do not accept a board that is to keep an off-site copy.',
     ...warningsOf([board]),
   ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }),
   owner.current().private && ['Make a join code', makeCode]);

@@ -118,6 +118,7 @@ if (!owner.isLocked) {
       const self = state.node?.hash ?? '';
       ring.show(answer.cluster, self);
       board.show(answer.cluster, self);
+      image.showVersions(answer.cluster);
       showAll();
     },
     stats(stats) {

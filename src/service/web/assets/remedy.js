@@ -83,7 +83,8 @@ const giveDisk = (alert) => (alert.node ? [`Give ${named(alert.subject)} a diskâ
 
 /** @type {(alert: Alert) => Action} */
 const bringBack = ({ subject }) => ['Get it running', () => reveal(`Get ${named(subject)} running`, [
-  'Check its network cable. Unplug its power, plug it in again, and wait two minutes.', `If it stays offline, replace it, and keep its disk. ${NEW_BOARD}`])];
+  'Check its network cable. Unplug its power, plug it in again, and wait two minutes.', `If it stays offline, replace it, and keep its disk. ${NEW_BOARD}`,
+  'If it was stolen, choose Remove, and then It was lost or stolen.'])];
 
 /** @type {(bucket: string) => Action} */
 const retire = (bucket) => ['Retireâ€¦', () => computers.retire(bucket)];

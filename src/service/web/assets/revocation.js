@@ -38,7 +38,7 @@ export function revoke(board) {
     load();
     reveal(`${called(board)} is revoked`, [
       'Whoever has that board can read the files on it. The backups of your computers stay encrypted.',
-      'Change your password, and pair each site again. The Overview lists the keys and notifications to replace.']);
+      'Change your password, and download the new cluster key under Access. If you have an off-site copy, pair it again. The Overview lists the keys and notifications to replace.']);
   });
 }
 

@@ -17,6 +17,18 @@ const paragraph = (text) => make('p', {}, ...quoted(text));
 /** @type {Map<string, {access_key: string, secret_key: string}>} A sheet's key can only read, and stays valid for the printed sheet. */
 const readers = new Map();
 
+/** @type {(backup?: import('./inventory.js').Backup) => import('./inventory.js').Key[]} The keys of earlier sheets that a thief may have. */
+export const exposedSheetKeys = (backup) => backup?.keys.filter((it) => it.exposed && it.scope === 'read' && /-sheet(-\d+)?$/.test(it.name ?? '')) ?? [];
+
+/**
+ * @param {string} bucket
+ * @param {import('./inventory.js').Backup | undefined} backup
+ */
+async function confirmSheet(bucket, backup) {
+  await call('_confirm_sheet', { bucket });
+  for (const { access_key } of exposedSheetKeys(backup)) await call('_remove_s3_key', { access_key });
+}
+
 /** @param {string} bucket */
 export async function openSheet(bucket) {
   const [backup, known] = [await inventory.find(bucket), readers.get(bucket)];
@@ -59,9 +71,9 @@ function showSheet(bucket, backup, variables) {
       paragraph(`Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. ${backup?.off_site.length ? `On the disk of the off-site copy, the backup has your ring’s name before its own, as in \`home.${bucket}\`. ` : ''}\`lsblk\` shows its largest partition, here \`sdb1\`:`),
       commands('sudo mount -o ro /dev/sdb1 /mnt', `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', MARK_SH, `restic -r saved/files/${bucket} ${restore}`)));
   // During the set-up, the job has not reported yet.
-  byId('sheet-question').hidden = !backup || !(backup.needs_sheet || (!backup.job && backup.state === 'waiting'));
+  byId('sheet-question').hidden = !backup || !(backup.needs_sheet || exposedSheetKeys(backup).length > 0 || (!backup.job && backup.state === 'waiting'));
   report('sheet-fault', '');
-  byId('sheet-confirm').onclick = () => call('_confirm_sheet', { bucket }).then(() => dialog.close(), (error) => report('sheet-fault', error.message));
+  byId('sheet-confirm').onclick = () => confirmSheet(bucket, backup).then(() => dialog.close(), (error) => report('sheet-fault', error.message));
   byId('sheet-print').onclick = () => print();
   byId('sheet-close').onclick = () => dialog.close();
   dialog.onclose = () => byId('sheet-texts').replaceChildren();
