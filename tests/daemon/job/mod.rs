@@ -104,6 +104,11 @@ fn job_of_an_earlier_release_still_reports() {
 }
 
 #[test]
+fn restore_finds_the_folders_of_an_earlier_computer() {
+    run("linux", "restore_finds_the_folders_of_an_earlier_computer");
+}
+
+#[test]
 fn cron_is_repaired_and_removed() {
     run("linux", "cron_is_repaired_and_removed");
 }

@@ -164,6 +164,19 @@ restore_takes_a_day_and_a_folder_and_is_not_backed_up() {
     if grep /note listed; then return 1; fi
 }
 
+restore_finds_the_folders_of_an_earlier_computer() {
+    paste_block
+    mkdir -p 'earlier home/Documents' && echo old >'earlier home/Documents/note'
+    day=$(date +%F -d '3 days ago')
+    restic_of_job backup --time "$day 12:00:00" "$PWD/earlier home"
+    job restore "$day" Documents
+    [ "$(cat "$(sed -n 's/^Your files are in //p' printed)/note")" = old ]
+    rm -r home/restored-*
+    job restore "$day"
+    has printed 'Your files are in .*/restored-.*/earlier home$'
+    has printed 'hidden files'
+}
+
 restore_checks_the_room_and_judges_errors_by_their_text() {
     head -c 3000000 /dev/urandom >home/Documents/film
     mock restic '"$RESTIC" "$@" || exit; case $* in *--target*) ! grep -s . "$COMPUTER/said" >&2 ;; esac'

@@ -409,6 +409,15 @@ choose_snapshot() {
         { id=latest && echo 'The last good backup was not found, so you get the newest. It may LACK FILES.'; }
 }
 
+# Sets `root` to the folder that the snapshot holds, if that is only one. On another computer it had another path.
+find_root() {
+    root=$(./restic --no-lock ls "$id" /none 2>/dev/null | LC_ALL=C sed -nE '1{s/\] (filtered by|at) .*//; s/^snapshot [0-9a-f]* of \[//p;}')
+    case $root in *' /'*) root= ;; esac
+    case $folder/ in "$root"/*) return ;; esac
+    case $root in "$folder"/*) return ;; esac
+    case $folder in "$(absolute .)"/*) folder=$root${folder#"$(absolute .)"} ;; esac
+}
+
 # A full disk would also stop the backups. So a tenth of it, or a gigabyte, must stay free.
 check_room() {
     needed_kb=$({ ./restic --no-lock ls --json --recursive "$id" "${folder:-/}" 2>/dev/null || echo '"path":'; } |
@@ -457,17 +466,19 @@ restore() {
     [ -w "$place/" ] || { printf 'You may not write to %s. Give another folder.\n' "$place" && exit 1; }
     find_ring
     choose_snapshot
+    find_root
     check_room
     target=$place/restored-$(date +%F-%H%M%S)
     mkdir "$target" && echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$target/CACHEDIR.TAG"
     [ -z "$folder" ] || set -- --include "$(printf '%s\n' "$folder" | LC_ALL=C sed 's/[][*?\\]/\\&/g')"
     ./restic --no-lock restore "$id" --target "$target" "$@" 2>restore-errors || judge_restore
-    printf 'Your files are in %s\n' "$target$folder"
+    printf 'Your files are in %s\n' "$target${folder:-$root}"
     if grep -qsxF "$wanted" retry; then
         echo 'This is the backup that had failed. If you gave up files, they are EMPTY OR INCOMPLETE in it, so overwrite none of yours.'
         [ -n "$folder" ] || rm retry
     fi
-    echo 'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
+    printf '%s\n' "They are NOT backed up there. Move what you need, but not CACHEDIR.TAG. Then delete $target"
+    [ -n "$folder" ] || echo 'A * leaves hidden files behind, such as .ssh. To copy them too, end the source in /. as in: cp -a SOURCE/. DESTINATION'
     if [ -z "$day" ] && grep -qsxE 'state=(incomplete|shrunk|damaged)' report; then
         echo 'A NEWER backup exists, which lacks files. To get files from it too, choose Open under Backups on the web page.'
     fi
