@@ -161,7 +161,9 @@ async fn text_from_other_boards_is_escaped() {
         "{body}"
     );
     assert!(!body.contains("<script>"), "{body}");
-    assert!(body.contains(">fake (this board)<") && body.contains("1 board; no other has joined"));
+    assert!(
+        body.contains(">fake (this board)<") && body.contains("1 board; if another should have")
+    );
     assert!(!body.contains("{{"), "every mark is filled");
 }
 

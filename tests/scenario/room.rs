@@ -290,7 +290,7 @@ fn small_board_may_leave_but_a_large_one_stays_if_files_would_have_one_replica()
     let mut world = with_small_disk();
     let leave = || Call::Leave(LeaveMode::Orderly);
     let refusal = world.request_within(0, leave(), SECOND * 10).unwrap_err();
-    assert!(refusal.to_string().contains("too full"), "{refusal}");
+    assert!(refusal.to_string().contains("too small"), "{refusal}");
     world.converge(&all(3), SECOND * 10);
     world.request_within(2, leave(), SECOND * 10).unwrap();
 }

@@ -98,8 +98,8 @@ pub enum Unavailability {
     /// The disks of the boards of these names failed the probe before a leave, or have no room for
     /// its files.
     #[error(
-        "the disk of {} has failed or is too full, so this board stays a member and keeps its \
-         data; replace that disk first",
+        "the disk of {} is too small for this board's files or has failed, so this board stays a \
+         member and keeps its data; replace that disk first, or retire its board",
         .0.join(", ")
     )]
     ReceiverFailed(Vec<String>),

@@ -486,7 +486,7 @@ fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Pain
             format!(
                 "{all}; {}",
                 paint.warn(&format!(
-                    "no other has joined, run `roundel doctor` to see why{key}"
+                    "if another should have joined, run `roundel doctor`{key}"
                 ))
             )
         }

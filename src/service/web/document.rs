@@ -118,7 +118,7 @@ fn ring(overview: &Overview) -> String {
     let offline = overview.members.iter().filter(|it| !it.alive).count();
     let boards = match overview.members.len() {
         0 => return "none yet".to_owned(),
-        1 => return "1 board; no other has joined, run `roundel doctor` to see why".to_owned(),
+        1 => return "1 board; if another should have joined, run `roundel doctor`".to_owned(),
         n => format!("{n} boards"),
     };
     let near = match overview.cluster.as_ref().map(|cluster| cluster.mode) {

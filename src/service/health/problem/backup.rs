@@ -228,7 +228,7 @@ impl JobFault {
             JobFault::FoldersUnreadable { count } => lacks(counted(*count, "folder")),
             JobFault::Shrunk => (
                 "has shrunk by over a third",
-                "Check whether the computer has lost files.".into(),
+                "If the computer is new or has lost files, first get them back with Open.".into(),
             ),
             JobFault::Unscheduled => (
                 "does not run daily",

@@ -122,18 +122,18 @@ function listS3Keys(keys, uses) {
     const [[name], { access_key, exposed }] = [rows[at], keys[at]];
     const keep = () => ask(`Keep ${name}?`, ['Whoever has the revoked board or cluster key can go on using it. Keep it only if nothing was stolen.'], 'Keep',
       () => call('_keep_credential', { access_key }).then(load));
-    return [...exposed ? [button('Replace…', () => replaceKey(access_key), null, `Replace ${name}`), button('Keep…', keep, 'plain', `Keep ${name}`)] : [],
+    return [...exposed ? [button('Replace…', () => replaceKey(keys[at]), null, `Replace ${name}`), button('Keep…', keep, 'plain', `Keep ${name}`)] : [],
       revokeButton(name, () => effectsOnBackups(access_key), () => call('_remove_s3_key', { access_key }))];
   });
 }
 
 /**
  * Leads to the steps that replace a key. Those of a backup are under Backups.
- * @param {string} accessKey
+ * @param {{access_key: string, bucket: ?string}} key
  */
-async function replaceKey(accessKey) {
+async function replaceKey({ access_key: accessKey, bucket }) {
   if ((await inventory.polled())?.some((it) => it.keys.some((key) => key.access_key === accessKey))) router.go('backups');
-  else reveal('Replace the key', ['Choose New S3 key, and enter that in the program. Then revoke this key.']);
+  else ask('Replace the key', ['Create a new key, and enter it in the program. Then revoke this one.'], 'New key', async () => newS3Key(bucket ?? ''));
 }
 
 /**

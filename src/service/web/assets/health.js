@@ -42,7 +42,7 @@ export function show({ node, cluster, stats, age }) {
     ring.push(`; offline: ${each.join(', ')}`);
     tone = 'bad';
   } else if (!cluster.settled) [ring, tone] = [[...ring, ', all present; boards are joining or leaving'], 'change'];
-  else if (all.length === 1) [ring, tone] = [[...ring, '; no other has joined, run `roundel doctor` to see why'], 'warn'];
+  else if (all.length === 1) [ring, tone] = [[...ring, '; if another should have joined, run `roundel doctor`'], 'warn'];
   else ring.push(', all present');
   fact('health-ring', ring.join(''), tone);
   replicated(cluster, stats);

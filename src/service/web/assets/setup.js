@@ -43,7 +43,7 @@ export async function load() {
   if (owner.rules() && !isFinished) {
     const [program, all] = await Promise.all([poll('get_program'), inventory.polled(), notify.load(), retention.load()]);
     const backups = all?.filter((it) => it.state !== 'copy') ?? [];
-    const filled = backups.find((it) => it.kind !== 'files' && it.good_ms && it.state !== 'stopped')?.bucket;
+    const filled = backups.find((it) => it.kind !== 'files' && it.good_ms && !['stopped', 'retired'].includes(it.state))?.bucket;
     if (filled && optional?.hasBackup === false) {
       report('setup-done', `The first backup has arrived in ${filled}. To look at it, choose Open under Backups.`);
       summary.load();
