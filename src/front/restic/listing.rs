@@ -40,6 +40,8 @@ struct Version {
     /// The newest and the oldest of those days.
     day: Hash,
     first_day: Hash,
+    /// Its path on `day`.
+    path: String,
     size: u64,
     time_ms: i64,
 }
@@ -121,7 +123,19 @@ pub(crate) async fn folder(
     Ok(())
 }
 
-/// Sends the versions of a file, the newest first.
+/// Returns the folder that a day holds, as the start of a path in its tree.
+fn root_of(day: &Day) -> String {
+    // The tree has `C/Users` for `C:\Users`.
+    let folder = day
+        .snapshot
+        .folder
+        .replacen(":\\", "/", 1)
+        .replace('\\', "/");
+    format!("{}/", folder.trim_matches('/'))
+}
+
+/// Sends the versions of a file, the newest first. The computer that a day is from may have had its
+/// home folder elsewhere, so a day that lacks the path is searched below its own folder.
 pub(crate) async fn versions(
     reader: &mut Reader,
     path: &str,
@@ -129,8 +143,17 @@ pub(crate) async fn versions(
 ) -> Result<(), Error> {
     let (days, mut unreadable) = reader.repository.days().await?;
     let mut versions: Vec<Version> = Vec::new();
+    let relative = days.iter().find_map(|it| path.strip_prefix(&root_of(it)));
     for day in days {
-        let entry = match reader.file(&day.snapshot.tree, path).await {
+        let (mut path, tree) = (path.to_owned(), &day.snapshot.tree);
+        let mut entry = reader.file(tree, &path).await;
+        if let (Err(Error::NoSuchPath), Some(relative)) = (&entry, relative)
+            && !path.starts_with(&root_of(&day))
+        {
+            path = root_of(&day) + relative;
+            entry = reader.file(tree, &path).await;
+        }
+        let entry = match entry {
             Ok(entry) => entry,
             Err(error) => {
                 unreadable += usize::from(error != Error::NoSuchPath);
@@ -147,6 +170,7 @@ pub(crate) async fn versions(
                 blobs: content_id(node),
                 day: day.id,
                 first_day: day.id,
+                path,
                 size: node.size,
                 time_ms: node.time_ms,
             }),

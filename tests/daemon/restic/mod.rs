@@ -91,6 +91,24 @@ fn deleted_file_is_found_with_its_versions_on_the_last_board_of_three() {
 }
 
 #[test]
+fn versions_include_those_of_a_computer_with_another_home_folder() {
+    with_home(1, |home| {
+        home.sh(
+            r#"restic init; mkdir old new; echo one >old/letter; echo two >new/letter
+            restic backup --time "2026-03-01 12:00:00" $PWD/old; restic backup $PWD/new; open"#,
+        );
+        for folder in ["old", "new"] {
+            let versions = home.lines(&format!("get versions path=${{PWD#/}}/{folder}/letter"));
+            let contents = versions[..2].iter().map(|it| {
+                let [day, path] = ["day", "path"].map(|name| it[name].as_str().unwrap());
+                home.sh(&format!("get file day={day} path={path}"))
+            });
+            assert_eq!(Vec::from_iter(contents), ["two\n", "one\n"]);
+        }
+    });
+}
+
+#[test]
 fn copy_that_is_kept_for_another_ring_opens_after_that_ring_is_lost() {
     with_home(1, |home| {
         let key = home.root.join("other.key");

@@ -99,7 +99,7 @@ function showBlock(plan, text) {
   const state = make('p', { id: 'backup-state', class: 'notice', role: 'status' }, 'Waiting for the first backup. A large folder takes hours; this page need not stay open.');
   const fault = make('p', { class: 'fault', role: 'alert', hidden: true });
   reveal('Back up this computer', [paragraph(STEPS[plan.system]), block,
-    'The terminal shows the backup’s password. Write it on the recovery sheet: the ring does not have it, and cannot reset it.',
+    plan.exists ? 'If the terminal asks for the backup’s password, type the one on the recovery sheet.' : 'The terminal shows the backup’s password. Write it on the recovery sheet: the ring does not have it, and cannot reset it.',
     button('Recovery sheet', () => openSheet(plan.bucket).catch((error) => Object.assign(fault, { textContent: error.message, hidden: false })), null, 'Recovery sheet'), fault, state]);
   const check = async () => {
     const backup = await inventory.find(plan.bucket).catch(() => null);

@@ -170,7 +170,8 @@ export function retire(bucket) {
 async function restore(bucket) {
   const job = (await inventory.find(bucket))?.job;
   if (!job) return openSheet(bucket);
-  return reveal(`Restore ${bucket}`, ['For some files, an earlier day or another computer, choose Open instead.', ...pasting(job, bucket, 'restore'),
+  return reveal(`Restore ${bucket}`, ['For some files or an earlier day, choose Open instead.',
+    'On a new computer, choose Open and Download everything. Unpack the archive, with its hidden files, into your home folder, and delete it. Then choose Back up this computer.', ...pasting(job, bucket, 'restore'),
     `It copies the last good backup into a new folder, and changes none of your files. ${job.version >= CURRENT_JOB ? 'It checks first that there is room.'
       : 'Check first that the disk has room for all of it: this computer’s job does not.'}`]);
 }

@@ -28,11 +28,11 @@ export function labelsOf(days) {
 export async function showVersions(backup, days, path) {
   const content = make('div', { role: 'status' }, 'Looking through all days …');
   reveal(`Versions of ${keyText(path.slice(path.lastIndexOf('/') + 1), 60)}`, [content]);
-  /** @type {(version: {day: string, first_day: string, size: number, time_ms: number}) => HTMLElement} */
-  const itemOf = ({ day, first_day: firstDay, size, time_ms: timeMs }) => {
+  /** @type {(version: {day: string, first_day: string, path: string, size: number, time_ms: number}) => HTMLElement} */
+  const itemOf = ({ day, first_day: firstDay, path: own, size, time_ms: timeMs }) => {
     const span = [...new Set([firstDay, day].map((id) => dateOf(days.find((it) => it.day === id))))].join(' to ');
-    return make('li', {}, make('div', {}, make('b', {}, span), make('p', { class: 'quiet' }, `${bytes(size)}${timeMs > 0 ? ` · changed ${minute(timeMs)}` : ''}`)),
-      make('a', { href: snapshot.urlOf('file', backup, { day, path, download: '' }), download: '', 'aria-label': `Download the version of ${span}` }, 'Download'));
+    return make('li', {}, make('div', {}, make('b', {}, span), make('p', { class: 'quiet' }, `${bytes(size)}${timeMs > 0 ? ` · changed ${minute(timeMs)}` : ''}${own === path ? '' : ` · ${keyText(own, 60)}`}`)),
+      make('a', { href: snapshot.urlOf('file', backup, { day, path: own, download: '' }), download: '', 'aria-label': `Download the version of ${span}` }, 'Download'));
   };
   try {
     const [versions, { unreadable }] = await snapshot.list(snapshot.urlOf('versions', backup, { path }));

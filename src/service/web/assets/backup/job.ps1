@@ -267,7 +267,7 @@ function Judge([object]$summary) {
     if (-not $files) { Finish failed 'The backup holds NO FILES. Those that are only in the cloud are left out.' }
     if ($files * 3 -lt (Number files) * 2 -or $bytes * 3 -lt (Number bytes) * 2) {
         "The backup has SHRUNK from $(Number files) files and $(Number bytes) bytes to $files and $bytes."
-        if (-not (Agrees 'Did you remove them on purpose?')) { Finish shrunk 'Files are MISSING. All earlier backups are kept. On the web page choose Open to get them back, or Repair if you removed the files on purpose.' }
+        if (-not (Agrees 'Did you remove them on purpose?')) { Finish shrunk 'Files are MISSING. All earlier backups are kept. Unless you removed them on purpose, get them back with Open on the web page. Then choose Repair.' }
     }
     Save files $files; Save bytes $bytes; Save snapshot $summary.snapshot_id; Save good_s $now
 }

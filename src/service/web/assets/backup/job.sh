@@ -378,7 +378,7 @@ judge() {
     [ "$files" != 0 ] || finish failed 'The backup holds NO FILES. Those that are only in the cloud are left out.'
     if [ $((files * 3)) -lt $(($(number files) * 2)) ] || [ $((bytes * 3)) -lt $(($(number bytes) * 2)) ]; then
         echo "The backup has SHRUNK from $(number files) files and $(number bytes) bytes to $files and $bytes."
-        agrees 'Did you remove them on purpose?' || finish shrunk 'Files are MISSING. All earlier backups are kept. On the web page choose Open to get them back, or Repair if you removed the files on purpose.'
+        agrees 'Did you remove them on purpose?' || finish shrunk 'Files are MISSING. All earlier backups are kept. Unless you removed them on purpose, get them back with Open on the web page. Then choose Repair.'
     fi
     echo "$files" >files && echo "$bytes" >bytes
     summary snapshot_id >snapshot
