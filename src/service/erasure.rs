@@ -108,6 +108,13 @@ impl Plan {
                 megabytes(bytes)
             )
         });
+        if plan.leaves {
+            plan.warnings.push(format!(
+                "A phone or another program that uses its address, {}, stops until you give it \
+                 that of another board. The daily backups of computers find one by themselves.",
+                overview.endpoint.ip()
+            ));
+        }
         if plan.leaves && holder_count == 1 {
             plan.warnings.push(ONE_BOARD_LEFT.to_owned());
         }

@@ -198,34 +198,52 @@ fn replace_the_keys_after_a_leak(browser: &Browser, root: &Path) {
     browser.wait_for_text("#computer-rows button.strong", "Recovery sheet");
     browser.click("#computer-rows button.strong");
     browser.click("#sheet-confirm");
-    browser.go("overview");
-    browser.wait_for_text("#verdict", "Healthy");
 }
 
-/// A phone gets a key for its own bucket, which *Retire* ends.
-fn back_up_and_retire_a_phone(browser: &Browser, root: &Path) {
-    browser.go("backups");
-    browser.click("#file-phone");
-    browser.wait_for_text("#form[open]", "Its name");
-    browser.click("#form-go");
+/// Returns the command with which the phone of the open notice uploads, and closes the notice.
+fn upload_command(browser: &Browser) -> String {
     browser.wait_for_text("#notice[open]", "WebDAV");
     let shown = browser
         .run("return [...document.querySelectorAll('#notice code')].map((it) => it.textContent)");
     let [url, user, password] = [0, 1, 2].map(|it| shown[it].as_str().unwrap());
-    let curl = format!("curl -fksu {user}:{password} -T block {url}");
+    browser.click("#notice-close");
+    format!("curl -fksu {user}:{password} -T block {url}")
+}
+
+/// A phone gets a key for its own bucket. Returns the command with which it uploads.
+fn back_up_a_phone(browser: &Browser, root: &Path) -> String {
+    browser.go("backups");
+    browser.click("#file-phone");
+    browser.wait_for_text("#form[open]", "Its name");
+    browser.click("#form-go");
+    let curl = upload_command(browser);
     run(
         root,
         &format!("{curl}a.jpg; ! {curl}../${{backup##*/}}/a.jpg"),
     );
-    browser.click("#notice-close");
     browser.wait_for_text("#computer-rows li:last-child", "Files arrive");
+    curl
+}
+
+/// The exposed key of a phone is revoked once it has a new one, which *Retire* then ends.
+fn replace_the_key_of_a_phone_and_retire_it(browser: &Browser, root: &Path, old: &str) {
+    browser.click("[aria-label='Replace the key: phone']");
+    crate::file::answer(browser, "What writes this backup?", "#sure-go");
+    browser.wait_for_text("#form[open]", "phone");
+    browser.click("#form-go");
+    let new = upload_command(browser);
+    run(root, &format!("{new}b.jpg"));
+    crate::site::choose(browser, "Revoke the old key: phone");
+    crate::file::answer(browser, "already gets uploads", "#sure-go");
+    browser.wait_for_text("#verdict", "Healthy");
+    run(root, &format!("{new}c.jpg; ! {old}c.jpg"));
     browser.click("[aria-label='Retire…: phone']");
     crate::file::answer(browser, "is kept", "#sure-go");
     browser.wait(
         "its end",
         "!document.querySelector('[aria-label=\"Retire…: phone\"]')",
     );
-    run(root, &format!("! {curl}b.jpg"));
+    run(root, &format!("! {new}d.jpg"));
 }
 
 /// Fills in the form for a new computer, and returns the sentence with the bucket's name.
@@ -316,8 +334,9 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         browser.wait("the keys of the job and the sheet", count);
         resume_after_the_loss_of_the_key(&browser, root);
         renew_an_earlier_job(&browser, root);
+        let phone = back_up_a_phone(&browser, root);
         replace_the_keys_after_a_leak(&browser, root);
-        back_up_and_retire_a_phone(&browser, root);
+        replace_the_key_of_a_phone_and_retire_it(&browser, root, &phone);
         assert_no_snapshot_lacks_the_folder(root);
         assert_loss_is_noticed_without_a_report(root);
         assert_new_backups_get_different_names(&browser);

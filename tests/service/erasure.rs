@@ -25,12 +25,13 @@ fn member_with_records_set_aside_needs_consent_to_discard_them() {
 }
 
 #[test]
-fn plan_warns_if_only_one_board_stays() {
+fn plan_warns_of_programs_that_use_the_board_and_if_only_one_board_stays() {
     run(1, 1, async {
         for size in 1..=3 {
             let erasure = insist(add_ring(size).await, "get_erasure", json!({})).await;
             let warnings = erasure["plan"]["warnings"].to_string();
             assert_eq!(warnings.contains("only one board"), size == 2, "{warnings}");
+            assert_eq!(warnings.contains("uses its address"), size > 1);
         }
     });
 }

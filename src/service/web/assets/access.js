@@ -99,6 +99,7 @@ async function effectsOnBackups(accessKey) {
   if (!backups) return ['The backups cannot be listed now. If one uses this key, it stops.'];
   return backups.flatMap((backup) => {
     const key = backup.keys.find((it) => it.access_key === accessKey);
+    if (key && inventory.replacedKeysOf(backup).includes(key)) return `The backup of ${backup.bucket} already gets uploads with a new key. Only a program that still has this one stops.`;
     if (key?.in_use) return `The backup of ${inventory.titleOf(backup)} uses this key. Its program stops until you set it up again. To end it for good, choose Retire under Backups instead.`;
     if (key?.scope === 'write') return `This key was made for the backup of ${backup.bucket}. A program that has it stops.`;
     return key?.scope === 'read' && backup.job ? `A recovery sheet of ${backup.bucket} may have this key. Print a new one under Backups, and copy the password onto it.` : [];

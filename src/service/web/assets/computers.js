@@ -109,9 +109,10 @@ function stepsOf(backup) {
   /** @type {Step} */
   const watch = ['Warning…', (bucket) => notify.askForDays(bucket, load)];
   const isExposed = keys.some((it) => it.in_use && it.exposed);
-  const word = isExposed ? 'Replace the key' : hasOldJob(backup) ? 'Renew' : job ? 'Add a folder' : kind === 'job' ? again[0] : isRestic ? 'Renew' : files ? 'New password' : 'Show the steps again';
+  const isReplaced = inventory.replacedKeysOf(backup).length > 0;
+  const word = isReplaced ? 'Revoke the old key' : isExposed ? 'Replace the key' : hasOldJob(backup) ? 'Renew' : job ? 'Add a folder' : kind === 'job' ? again[0] : isRestic ? 'Renew' : files ? 'New password' : 'Show the steps again';
   /** @type {Step[]} */
-  const steps = [...reading, ...job ? /** @type {Step[]} */ ([['Restore everything', restore]]) : [], ...kind === 'job' ? /** @type {Step[]} */ ([['Repair', repair]]) : [], [word, renew], watch, end];
+  const steps = [...reading, ...job ? /** @type {Step[]} */ ([['Restore everything', restore]]) : [], ...kind === 'job' ? /** @type {Step[]} */ ([['Repair', repair]]) : [], [word, isReplaced ? () => revokeReplacedKeys(backup) : renew], watch, end];
   const needsRepair = kind === 'job' && ['failed', 'overdue'].includes(state);
   return [steps, needsRepair ? 'Repair' : isExposed ? word : needsSheet ? 'Recovery sheet' : hasOldJob(backup) ? word : isRestic ? 'Open' : ''];
 }
@@ -152,6 +153,12 @@ export async function renew(bucket) {
   return ask(`Set up ${bucket}`, ['Nothing has arrived here yet. What is this backup for?'], 'A computer',
     () => computer.backUp(bucket), ['A phone or an app', () => drive.backUpPhone(bucket)]);
 }
+
+/** @param {Backup} backup */
+const revokeReplacedKeys = (backup) => ask('Revoke the old key?', [`${backup.bucket} already gets uploads with a new key. Only a program that still has the old one stops.`], 'Revoke', async () => {
+  for (const { access_key } of inventory.replacedKeysOf(backup)) await call('_remove_s3_key', { access_key });
+  load();
+});
 
 /** @param {string} bucket */
 export function retire(bucket) {

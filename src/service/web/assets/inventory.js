@@ -68,3 +68,6 @@ export function stateOf(backup) {
   const tone = toneOf(backup);
   return make('span', { class: 'state' }, tone ? icon(SHAPES[tone], tone) : null, backup.label);
 }
+
+/** @type {(backup: Backup) => Key[]} The exposed keys of a program that has since uploaded with a new one. A job's end by themselves. */
+export const replacedKeysOf = ({ keys }) => (keys.some((it) => it.in_use && !it.exposed) ? keys.filter((it) => it.in_use && it.exposed) : []);

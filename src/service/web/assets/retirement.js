@@ -35,7 +35,7 @@ async function confirmRetirement(board, self) {
   const dest = board.hash === self ? undefined : board.hash;
   const fault = await faultOf(dest);
   ask(`Retire ${called(board)}?`, [...fault ? [`The last attempt has failed: ${fault}.`] : [], 'The other boards first check their data, which can take hours. The board then hands over what they lack, and leaves the ring. If they have no room for that, it stays.',
-    'With two boards left, your files have two replicas. With one, they have only one.'], 'Retire', async () => {
+    'With two boards left, your files have two replicas. With one, they have only one. A phone or another program that uses this board’s address needs that of another.'], 'Retire', async () => {
     await call('_retire_board', {}, dest);
     setTimeout(() => follow(board, dest));
   });
