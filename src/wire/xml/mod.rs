@@ -6,8 +6,8 @@
 //! 1.0.
 
 use quick_xml::XmlVersion;
-use quick_xml::escape::{escape, partial_escape, unescape};
-use quick_xml::events::{BytesStart, Event};
+use quick_xml::escape::{EscapeError, ParseCharRefError, escape, partial_escape, unescape};
+use quick_xml::events::{BytesRef, BytesStart, Event};
 use quick_xml::name::{NamespaceResolver, Prefix, ResolveResult};
 use quick_xml::reader::NsReader;
 
@@ -181,13 +181,8 @@ impl Element {
                 Event::Text(text) => builder.text(&text.xml10_content())?,
                 Event::CData(data) => builder.text(&data.xml10_content())?,
                 Event::GeneralRef(entity) => {
-                    let found = match entity.resolve_char_ref() {
-                        Ok(Some(c)) => Some(c),
-                        Ok(None) => predefined_entity(&entity.xml10_content()),
-                        Err(_) => None,
-                    };
                     let mut buffer = [0; 4];
-                    let found = found.ok_or(XmlError::Malformed)?;
+                    let found = resolve_reference(&entity).ok_or(XmlError::Malformed)?;
                     builder.text(checked_text(found.encode_utf8(&mut buffer))?)?;
                 }
                 Event::DocType(_) => return Err(XmlError::DocType),
@@ -285,6 +280,19 @@ pub fn push_text(out: &mut String, text: &str) -> Result<(), char> {
         }
     }
     Ok(())
+}
+
+/// Returns the character that a reference stands for, even if XML forbids it, unless that is NUL.
+#[doc(hidden)]
+pub fn resolve_reference(reference: &BytesRef<'_>) -> Option<char> {
+    match reference.resolve_char_ref() {
+        Ok(None) => predefined_entity(&reference.xml10_content()),
+        Ok(found) => found,
+        Err(quick_xml::Error::Escape(EscapeError::InvalidCharRef(
+            ParseCharRefError::IllegalCharacter(code @ 1..),
+        ))) => char::from_u32(code),
+        Err(_) => None,
+    }
 }
 
 /// Whether XML allows the character (XML 1.0 §2.2, Char).

@@ -11,7 +11,7 @@ use quick_xml::Reader;
 use quick_xml::events::Event;
 
 use roundel_base::text::shortened;
-use roundel_wire::xml::{is_xml_char, predefined_entity};
+use roundel_wire::xml::{is_xml_char, resolve_reference};
 
 use super::error::{Code, Error, quoted};
 
@@ -80,11 +80,7 @@ pub(super) fn read(
             }
             Event::Text(part) => text.push_str(&part.xml10_content()),
             Event::CData(part) => text.push_str(&part.xml10_content()),
-            Event::GeneralRef(entity) => {
-                let found = entity.resolve_char_ref().map_err(|_| ill_formed())?;
-                let found = found.or_else(|| predefined_entity(&entity.xml10_content()));
-                text.push(found.ok_or_else(ill_formed)?);
-            }
+            Event::GeneralRef(it) => text.push(resolve_reference(&it).ok_or_else(ill_formed)?),
             Event::DocType(_) => return Err(malformed("has a DOCTYPE, which is refused")),
             Event::Eof if has_root && depth == 0 => return Ok(()),
             Event::Eof => return Err(malformed("is empty or incomplete")),
@@ -204,5 +200,23 @@ impl Error {
         }
         xml.text("RequestId", request_id);
         xml.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_that_xml_forbids_is_read_as_it_was_written() {
+        let (key, mut keys) = ("a\u{1}\u{fffe}\u{ffff}<", Vec::new());
+        let mut xml = Writer::new("Delete");
+        xml.text("Key", key);
+        let mut visit = |child: Child| {
+            keys.push(child.text);
+            Ok(())
+        };
+        read(xml.finish().as_bytes(), "Delete", &mut visit).unwrap();
+        assert_eq!(keys, [key]);
     }
 }
