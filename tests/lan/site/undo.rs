@@ -133,7 +133,7 @@ fn stolen_key_destroys_neither_the_backup_nor_its_copy() {
     home.replace_ring(3);
     home.pair(&aunt);
     home.set_rate(&aunt, 100_000);
-    home.wait_for_problem(&["bucket backup", "of an earlier ring"]);
+    home.wait_for_problem(&["a copy of your earlier ring", "site restore"]);
     // A time before the copy's history, which the next command corrects.
     command(&home, "site restore aunt backup --as-of 3d --no-wait");
     let output = command(&home, &format!("site restore aunt backup --as-of {time}"));
