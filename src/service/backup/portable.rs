@@ -1,4 +1,4 @@
-//! What an off-site copy keeps of a backup beside its files, so that a new ring knows its state.
+//! Exports the state of a backup for an off-site copy, and imports it when a new ring is restored.
 
 use roundel_base::call::CallError;
 use roundel_base::object::BucketName;
