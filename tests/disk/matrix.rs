@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
 
+use memchr::memmem::find;
 use nix::sys::signal::Signal;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
@@ -182,11 +183,9 @@ fn damage(home: &Home, board: usize, case: Case, dead_file: &Path) {
     });
     let place = |path: &PathBuf| {
         let (bytes, targets) = (read(path), NAMES.map(|it| value(it[board])));
-        let is_target = |at: &[u8]| targets.iter().any(|it| it.as_bytes().starts_with(at));
-        Some((
-            path.clone(),
-            (bytes.windows(40).position(is_target)? + VALUE_BYTES / 2) as u64,
-        ))
+        let places = targets.iter().map(|it| find(&bytes, &it.as_bytes()[..40]));
+        let at = places.flatten().min()? + VALUE_BYTES / 2;
+        Some((path.clone(), at as u64))
     };
     let (path, at) = paths.iter().find_map(place).unwrap_or_else(|| {
         let path = paths
@@ -212,15 +211,14 @@ fn damage(home: &Home, board: usize, case: Case, dead_file: &Path) {
 /// Returns, for each name, whether its key and its file are intact on these disks.
 fn intact(disks: &[PathBuf]) -> Vec<[bool; 2]> {
     let files = disks.iter().flat_map(|it| files_below(it));
-    let all: String = files
-        .map(|it| String::from_utf8_lossy(&read(&it)).into_owned())
-        .collect();
+    let all = Vec::from_iter(files.map(|it| read(&it)));
+    let has = |text: &str| all.iter().any(|it| find(it, text.as_bytes()).is_some());
     let of_name = |name: &&str| {
         let (file, record) = (content(name, FILE_BYTES), format!("text/x-{name}"));
         let (large, small) = file.split_at(FILE_PARTS[0]);
         [
-            all.contains(&value(name)),
-            [large, small, &record].iter().all(|it| all.contains(it)),
+            has(&value(name)),
+            [large, small, &record].into_iter().all(has),
         ]
     };
     NAMES.as_flattened().iter().map(of_name).collect()
@@ -241,15 +239,13 @@ fn served(home: &Home, at: usize) -> Vec<[bool; 2]> {
 
 /// Checks that `roundel extract` saves everything that is intact on the first board's disk.
 fn check_extract(home: &Home) {
-    let (out, expected) = (home.path("out"), intact(&home.data[..1]));
+    let (out, old) = (home.path("out"), home.path("old"));
+    let expected = intact(&home.data[..1]);
     let (code, output) = extract(&[&home.data[0]], &out);
-    let (old_code, _) = extract(&[&home.data[0], Path::new("--versions")], &home.path("old"));
-    let paths = [
-        files_below(&out.join("files")),
-        files_below(&home.path("old")),
-    ]
-    .concat();
-    let files = Vec::from_iter(paths.iter().map(|it| fs::read(it).unwrap()));
+    let (old_code, _) = extract(&[&home.data[0], Path::new("--versions")], &old);
+    // Content whose record is lost is in `unnamed`, and is no intact file.
+    let paths = [&out, &old].map(|it| files_below(&it.join("files")));
+    let files = Vec::from_iter(paths.iter().flatten().map(|it| fs::read(it).unwrap()));
     let backup = fs::read_to_string(out.join("backup.jsonl")).expect(&output);
     let of_name = |name: &&str| {
         [
@@ -266,6 +262,23 @@ fn check_extract(home: &Home) {
         code.max(old_code) == Some(1) || !expected.as_flattened().contains(&false),
         "{output}"
     );
+}
+
+/// Checks a journal that ends between the content of a file and its record.
+fn check_extract_without_record(template: &Home) {
+    let home = Home::new(1);
+    copy(&template.data[0], &home.data[0]);
+    for path in files_below(&home.data[0]) {
+        let record = find(&read(&path), b"text/x-new1");
+        if let Some(at) = record.filter(|_| path.extension().is_some_and(|it| it == "jnl")) {
+            let file = File::options().write(true).open(path).unwrap();
+            file.set_len(at as u64).unwrap();
+        }
+    }
+    check_extract(&home);
+    // Now and then, the record has reached a table, and the file keeps its name.
+    let is_whole = |path: &PathBuf| read(path) == content("new1", FILE_BYTES).as_bytes();
+    assert!(files_below(&home.path("old")).iter().any(is_whole));
 }
 
 /// Runs a case, and returns its outcome.
@@ -403,6 +416,10 @@ fn no_intact_data_is_lost_and_every_loss_is_reported() {
             .entry((boards, is_behind))
             .or_insert_with(|| isolated(|| template(boards, is_behind)));
     }
+    templates
+        .values()
+        .take(1)
+        .for_each(check_extract_without_record);
     let (cases, outcomes) = (
         Mutex::new(cases),
         Mutex::new(BTreeMap::<_, Vec<Case>>::new()),

@@ -65,8 +65,7 @@ fn journal_with(data: &Path, value: &str) -> (PathBuf, Vec<u8>, usize) {
     let journals = paths.filter(|path| path.extension().is_some_and(|e| e == "jnl"));
     let mut found = journals.filter_map(|path| {
         let bytes = fs::read(&path).expect("our file");
-        let mut windows = bytes.windows(value.len());
-        let at = windows.position(|window| window == value.as_bytes())?;
+        let at = memchr::memmem::find(&bytes, value.as_bytes())?;
         Some((path, bytes, at))
     });
     found.next().expect("a young store has it in its journal")

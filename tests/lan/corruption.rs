@@ -29,10 +29,7 @@ fn files_below(directory: &Path) -> Vec<PathBuf> {
 fn files_containing(directory: &Path, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
     let locate = |path: PathBuf| {
         let content = fs::read(&path).ok()?;
-        let at = content
-            .windows(bytes.len())
-            .position(|window| window == bytes)?;
-        Some((path, at))
+        Some((path, memchr::memmem::find(&content, bytes)?))
     };
     files_below(directory)
         .into_iter()
