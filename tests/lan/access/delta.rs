@@ -3,25 +3,15 @@
 //! Frames carry only tokens, so they are tried by `nobody` and the tokens, and `other-key` presents
 //! a token of another ring.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
-use std::time::Duration;
-
 use roundel::base::access::Scope;
 use roundel::security::token::Token;
 use roundel::wire::decube::frame::{
     ACK, BATCH, DELTA, ERROR, Frame, Header, SYNC_REQUEST, SYNC_RESPONSE, Version,
 };
 use serde_json::{Value, json};
-use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use super::etcd::AnyCertificate;
+use super::transport::{Socket, connect};
 use super::{Caller, Transport, UNAUTHORIZED, key};
-
-trait Socket: Read + Write {}
-
-impl<T: Read + Write> Socket for T {}
 
 fn delta() -> Value {
     let data = json!({"p": {"a": 1}});
@@ -80,25 +70,6 @@ fn compare_frames(
         }
     }
     wrong
-}
-
-fn connect(to: SocketAddr, is_tls: bool) -> Box<dyn Socket> {
-    let stream = TcpStream::connect(to).expect("the board listens");
-    let time = Some(Duration::from_secs(20));
-    stream.set_read_timeout(time).expect("a time is set");
-    stream.set_nodelay(true).expect("a TCP socket");
-    if !is_tls {
-        return Box::new(stream);
-    }
-    let config =
-        ClientConfig::builder_with_provider(Arc::new(roundel::runtime::tls::provider(true)))
-            .with_safe_default_protocol_versions()
-            .expect("the provider has both versions")
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate))
-            .with_no_client_auth();
-    let tls = ClientConnection::new(Arc::new(config), to.ip().into());
-    Box::new(StreamOwned::new(tls.expect("a valid name"), stream))
 }
 
 fn exchange(socket: &mut dyn Socket, kind: u8, message: &Value) -> (u8, Value) {

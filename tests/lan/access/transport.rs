@@ -2,9 +2,13 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::sync::Arc;
 use std::time::Duration;
 
 use roundel_test_support::lab::netns::Agent;
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use super::etcd::AnyCertificate;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
@@ -50,6 +54,30 @@ impl Head {
     }
 }
 
+pub trait Socket: Read + Write {}
+
+impl<T: Read + Write> Socket for T {}
+
+/// Connects to a board. With TLS, it accepts any certificate.
+pub fn connect(to: SocketAddr, is_tls: bool) -> Box<dyn Socket> {
+    let stream = TcpStream::connect(to).expect("the board listens");
+    let time = Some(Duration::from_secs(20));
+    stream.set_read_timeout(time).expect("a time is set");
+    stream.set_nodelay(true).expect("a TCP socket");
+    if !is_tls {
+        return Box::new(stream);
+    }
+    let config =
+        ClientConfig::builder_with_provider(Arc::new(roundel::runtime::tls::provider(true)))
+            .with_safe_default_protocol_versions()
+            .expect("the provider has both versions")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AnyCertificate))
+            .with_no_client_auth();
+    let tls = ClientConnection::new(Arc::new(config), to.ip().into());
+    Box::new(StreamOwned::new(tls.expect("a valid name"), stream))
+}
+
 /// Sends a request from a namespace and returns the whole response, header and body.
 pub fn send(from: &Agent, route: &Route, head: &Head, body: &str) -> String {
     send_with(from, route, || head.clone(), body)
@@ -78,10 +106,8 @@ fn attempt(
 ) -> Option<String> {
     let (transport, to, body) = (route.transport, route.to, body.to_owned());
     from.run(move || match transport {
-        Transport::Tcp => {
-            let mut stream = TcpStream::connect(to).expect("the board listens");
-            let time = Some(Duration::from_secs(20));
-            stream.set_read_timeout(time).expect("a time is set");
+        Transport::Tcp | Transport::Tls => {
+            let mut stream = connect(to, transport == Transport::Tls);
             let text = head.text(body.len()) + &body;
             stream
                 .write_all(text.as_bytes())
@@ -89,26 +115,6 @@ fn attempt(
             let mut answer = Vec::new();
             stream.read_to_end(&mut answer).expect("it answers");
             Some(String::from_utf8_lossy(&answer).into_owned())
-        }
-        Transport::Tls => {
-            let mut curl = std::process::Command::new("curl");
-            curl.args([
-                "-sik",
-                "--max-time",
-                "20",
-                "-X",
-                head.method,
-                "--data-binary",
-                &body,
-            ]);
-            curl.args(["-H", &format!("Content-Type: {}", head.content_type)]);
-            curl.args(["-H", &format!("Host: {}", head.host)]);
-            for (name, value) in &head.fields {
-                curl.args(["-H", &format!("{name}: {value}")]);
-            }
-            let output = curl.arg(format!("https://{to}{}", head.target)).output();
-            let output = output.expect("curl runs; tests/install.sh installs it");
-            Some(String::from_utf8_lossy(&output.stdout).into_owned())
         }
         Transport::Udp => {
             let any: SocketAddr = match to {
