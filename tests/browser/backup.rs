@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use roundel_test_support::CHEAP_RESTIC;
 use roundel_test_support::browser::Browser;
 use roundel_test_support::namespace::exclusive;
 use serde_json::json;
@@ -32,7 +33,8 @@ pub const COMPUTER: &str = r#"
 #[track_caller]
 pub fn run(root: &Path, script: &str) -> String {
     let (is_done, printed) = shell(&format!(
-        "cd {root:?}; unset XDG_CONFIG_HOME; export HOME=$PWD/home PATH=$PWD/bin:$PATH
+        "cd {root:?}; unset XDG_CONFIG_HOME; export HOME=$PWD/home
+         PATH=$PWD/bin:{CHEAP_RESTIC:?}:$PATH
          backup=$(echo $HOME/.config/roundel/backups/computer-*); (set -e; {script})"
     ));
     assert!(is_done, "{script}: {printed}");

@@ -28,6 +28,9 @@ pub mod namespace;
 pub mod process;
 pub mod wait;
 
+/// The folder of a `restic` whose repositories are quick to open. It belongs first in `PATH`.
+pub const CHEAP_RESTIC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/cheap_key");
+
 /// Expands to the path of the program under test: ROUNDEL_BINARY if that is set while the test is
 /// compiled, and otherwise the one that Cargo has built.
 #[macro_export]

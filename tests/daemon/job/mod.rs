@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use roundel_test_support::CHEAP_RESTIC;
 use roundel_test_support::process::{Process, bound_command};
 use serde_json::json;
 
@@ -15,6 +16,8 @@ use crate::keyed::keyed;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const BUCKET: &str = "laptop";
+/// In this scenario, restic itself creates the repository.
+const WITH_OWN_KEY: &str = "own_folder_is_left_out_and_yes_is_an_answer";
 const SCENARIO_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Builds the block like `blockOf` in `restic.js`. No value needs escaping.
@@ -59,6 +62,10 @@ fn run(system: &'static str, scenario: &'static str) {
         command.args(["-pf", "--mount-proc", "--kill-child", "sh"]);
         command.arg(Path::new(ROOT).join("tests/daemon/job/scenarios.sh"));
         command.args([system, scenario]).env("ROUNDEL", ROUNDEL);
+        if scenario != WITH_OWN_KEY {
+            let path = std::env::var("PATH").unwrap();
+            command.env("PATH", format!("{CHEAP_RESTIC}:{path}"));
+        }
         command.env("ROUNDEL_NODE", board.address.to_string());
         let mut process = Process::spawn(command.current_dir(directory.path()));
         let status = process.wait_exit(SCENARIO_TIME_MAX);
