@@ -2,8 +2,8 @@
 //!
 //! Boards, driver and browser run in a network namespace with only `lo`, so nothing can reach the
 //! outside. Tests run one at a time because some measure timing. Screenshots are saved in
-//! `target/browser`. Needs root, iproute2, chromium and chromium-driver, and fails if any is
-//! missing.
+//! `target/browser`. Needs root, iproute2, chromium, chromium-headless-shell and chromium-driver,
+//! and fails if any is missing.
 
 mod backup;
 mod bucket;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::client::Client;
 use crate::process::bound_command;
-use crate::wait::{until, until_timed};
+use crate::wait::{is_long, until, until_timed};
 use base64::Engine;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -26,6 +26,7 @@ const NOT_READY: [&str; 5] = [
     "invalid element state",
 ];
 const PORT: u16 = 9_515;
+const HEADLESS_SHELL: &str = "/usr/lib/chromium/chromium-headless-shell";
 /// Disables DNS lookups, downloads and reporting. The namespace has no route to the outside anyway.
 const ARGUMENTS: [&str; 11] = [
     "--headless=new",
@@ -59,7 +60,8 @@ pub const ESCAPE: &str = "\u{e00c}";
 pub const ENTER: &str = "\u{e007}";
 
 impl Browser {
-    /// Starts a browser with a 1,280 × 900 window that accepts any certificate.
+    /// Starts a browser with a 1,280 × 900 window that accepts any certificate. Except with
+    /// `--long`, it is Chromium's headless shell: the same engine without the browser's own pages.
     pub fn start() -> Self {
         Browser::start_with(true)
     }
@@ -91,11 +93,18 @@ impl Browser {
         let directory = format!("--user-data-dir={}", browser._profile.path().display());
         let arguments: Vec<&str> = ARGUMENTS.into_iter().chain([directory.as_str()]).collect();
         let blank = json!({"restore_on_startup": 4, "startup_urls": ["about:blank"]});
+        let mut options = json!({"args": arguments, "prefs": {"session": blank}});
+        let mut name = "chrome";
+        if accepts_any_certificate && !is_long() {
+            name = "chrome-headless-shell";
+            options["binary"] = json!(HEADLESS_SHELL);
+        }
         let capabilities = json!({"capabilities": {"alwaysMatch": {
+            "browserName": name,
             // A board's certificate is self-signed, so a user has to accept it too.
             "acceptInsecureCerts": accepts_any_certificate,
             "goog:loggingPrefs": {"browser": "ALL"},
-            "goog:chromeOptions": {"args": arguments, "prefs": {"session": blank}}}}});
+            "goog:chromeOptions": options}}});
         let session = request("POST", "/session", &capabilities);
         let session = session.unwrap_or_else(|error| panic!("no browser: {error}"));
         browser.session = session["sessionId"].as_str().expect("a session").to_owned();
