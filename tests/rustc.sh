@@ -7,5 +7,7 @@ case "${CARGO_CRATE_NAME:-} $* " in
 # These simulate for longer than they compile.
 "scale "* | "scenario "* | "sim "*) exec "$@" ;;
 *" --test "*) exec "$@" -C opt-level=0 -C debug-assertions=off -C overflow-checks=on ;;
+# The lab starts the program thousands of times. At a fixed address, it needs no relocations.
+"roundel "*" --crate-type bin "*) exec "$@" -C relocation-model=static ;;
 *) exec "$@" ;;
 esac
