@@ -29,6 +29,8 @@ mount -t overlay overlay \
     -o "lowerdir=/,upperdir=$top/upper,workdir=$top/work" "$top/root"
 # Containers often leave manual pages out by a rule of dpkg.
 rm -f "$top/root/etc/dpkg/dpkg.cfg.d"/*
+# Otherwise dpkg has the index of all manual pages rebuilt, four times.
+rm -f "$top/root/var/lib/man-db/auto-update"
 mount --rbind /proc "$top/root/proc"
 mount --rbind /dev "$top/root/dev"
 mount -t tmpfs tmpfs "$top/root/run"
