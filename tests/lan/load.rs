@@ -13,6 +13,8 @@ use roundel_test_support::wait;
 use crate::ROUNDEL;
 
 const BOARDS: usize = 30;
+/// So few boards find the existing ring in time, even on a slow machine.
+const STARTED_TOGETHER: usize = 4;
 
 /// Returns how long each survivor takes, from now, to see `victim` as offline. Polls all of them in
 /// parallel, ten times a second.
@@ -110,7 +112,12 @@ impl Drop for CpuLoad {
 fn no_board_is_declared_offline_while_all_cores_are_busy() {
     let lab = Lab::new(ROUNDEL, "busy", BOARDS);
     // Started together, they found several rings, whose merge is the subject of `forming`.
-    let nodes = Vec::from_iter((0..BOARDS).map(|board| Node::start(&lab, board)));
+    let mut nodes = vec![Node::start(&lab, 0)];
+    for first in (1..BOARDS).step_by(STARTED_TOGETHER) {
+        let mut group = ring::spawn(&lab, first..BOARDS.min(first + STARTED_TOGETHER));
+        group.iter_mut().for_each(Node::wait_ready);
+        nodes.append(&mut group);
+    }
     ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
     ring::wait_until_settled(&nodes);
     let ids = ring::ids(&nodes);
