@@ -86,7 +86,10 @@ pub async fn run(service: Service) {
         };
         tokio::select! {
             biased;
-            changed = program.changed() => if changed.is_err() { return },
+            changed = program.changed() => match changed {
+                Ok(()) => backups.note_missing_writers(),
+                Err(_) => return,
+            },
             () = state.wake.notified() => {}
             () = wait => {}
         }
@@ -119,6 +122,21 @@ impl Backups<'_> {
         drop(writers);
         if self.has_record(bucket.as_str()) {
             self.read_again(bucket);
+        }
+    }
+
+    /// Has the buckets read whose record lacks a key that this board has seen at work there. Two
+    /// boards may write a record at the same time, and the later write wins.
+    fn note_missing_writers(&self) {
+        let mut writers = lock(&self.state.writers).clone();
+        writers.retain(|key, _| self.service.s3_key(key).is_some());
+        for (key, buckets) in writers {
+            let lacks_key = |it: Record| !it.has_job && !it.keys.contains(&key);
+            for bucket in buckets {
+                if self.record(&bucket).is_some_and(lacks_key) {
+                    self.read_again(&bucket);
+                }
+            }
         }
     }
 

@@ -1,5 +1,8 @@
 //! The list of backups, and the problems of those that cannot run.
 
+use std::rc::Rc;
+
+use roundel::base::call::Call;
 use serde_json::{Value, json};
 
 use super::table::upload;
@@ -7,7 +10,7 @@ use super::{FIRST, PRIVATE, SECOND_BOARD, credential, in_ring, read, settle};
 use crate::client::{insist, rpc, until};
 use crate::executor::sleep;
 use crate::line;
-use crate::world::{Board, SECOND, add_ring, boards};
+use crate::world::{self, Board, SECOND, add_ring, boards};
 
 const KEEPER: Board = Board { ring: 1, index: 0 };
 
@@ -233,6 +236,30 @@ fn program_without_reports_stops_with_the_last_key_that_has_written() {
             assert_state(state, &[]).await;
         });
     }
+}
+
+#[test]
+fn key_stays_known_when_another_board_records_a_new_backup_later() {
+    in_ring(2, async || {
+        // A new key has every board read all buckets a second later.
+        let key = insist(0, "make_s3_key", json!(["write"])).await;
+        world::with(|it| {
+            it.on_call = Rc::new(|board, call| {
+                Box::pin(async move {
+                    if board == SECOND_BOARD && matches!(call, Call::Define(_)) {
+                        sleep(SECOND * 2).await;
+                    }
+                    board.execute(call).await
+                })
+            });
+        });
+        write_repository().await;
+        let line = "PUT /dav/private/photo.jpg";
+        assert!(credential::send(FIRST, line, &key, true).await < 300);
+        assert_state("unverified", &[]).await;
+        revoke(key["access_key"].as_str().unwrap()).await;
+        assert_state("stopped", &["backup_stopped"]).await;
+    });
 }
 
 #[test]
