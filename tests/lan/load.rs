@@ -13,7 +13,8 @@ use roundel_test_support::wait;
 use crate::ROUNDEL;
 
 const BOARDS: usize = 30;
-/// So few boards find the existing ring in time, even on a slow machine.
+/// The number of boards that start at once. It is small, so that each joins the existing ring
+/// instead of founding another.
 const STARTED_TOGETHER: usize = 4;
 
 /// Returns how long each survivor takes, from now, to see `victim` as offline. Polls all of them in
@@ -111,7 +112,7 @@ impl Drop for CpuLoad {
 #[test]
 fn no_board_is_declared_offline_while_all_cores_are_busy() {
     let lab = Lab::new(ROUNDEL, "busy", BOARDS);
-    // Started together, they found several rings, whose merge is the subject of `forming`.
+    // If all boards started at once, they would found several rings. `forming` tests that case.
     let mut nodes = vec![Node::start(&lab, 0)];
     for first in (1..BOARDS).step_by(STARTED_TOGETHER) {
         let mut group = ring::spawn(&lab, first..BOARDS.min(first + STARTED_TOGETHER));

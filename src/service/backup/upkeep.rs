@@ -125,8 +125,8 @@ impl Backups<'_> {
         }
     }
 
-    /// Has the buckets read whose record lacks a key that this board has seen at work there. Two
-    /// boards may write a record at the same time, and the later write wins.
+    /// Queues each bucket whose record lacks an S3 key that has uploaded to it through this board.
+    /// Two boards may write a record at the same time, and the later write wins.
     fn note_missing_writers(&self) {
         let mut writers = lock(&self.state.writers).clone();
         writers.retain(|key, _| self.service.s3_key(key).is_some());

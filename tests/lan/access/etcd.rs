@@ -24,7 +24,7 @@ use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, SignatureScheme};
+use tokio_rustls::rustls::{self, DigitallySignedStruct, SignatureScheme};
 
 use super::{GRANTS, GRANTS_PRIVATE, Transport, grants, key, routes};
 use crate::ROUNDEL;
@@ -122,13 +122,7 @@ impl Cell {
         if !self.is_tls {
             return Box::new(stream);
         }
-        let mut config =
-            ClientConfig::builder_with_provider(Arc::new(roundel::runtime::tls::provider(true)))
-                .with_safe_default_protocol_versions()
-                .expect("the provider has both versions")
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(AnyCertificate))
-                .with_no_client_auth();
+        let mut config = super::transport::tls_config();
         config.alpn_protocols = vec![if self.is_grpc { "h2" } else { "http/1.1" }.into()];
         let connector = TlsConnector::from(Arc::new(config));
         let stream = connector.connect(self.to.ip().into(), stream).await;

@@ -58,6 +58,16 @@ pub trait Socket: Read + Write {}
 
 impl<T: Read + Write> Socket for T {}
 
+/// Returns the settings of a TLS client that accepts any certificate.
+pub fn tls_config() -> ClientConfig {
+    ClientConfig::builder_with_provider(Arc::new(roundel::runtime::tls::provider(true)))
+        .with_safe_default_protocol_versions()
+        .expect("the provider has both versions")
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(AnyCertificate))
+        .with_no_client_auth()
+}
+
 /// Connects to a board. With TLS, it accepts any certificate.
 pub fn connect(to: SocketAddr, is_tls: bool) -> Box<dyn Socket> {
     let stream = TcpStream::connect(to).expect("the board listens");
@@ -67,14 +77,7 @@ pub fn connect(to: SocketAddr, is_tls: bool) -> Box<dyn Socket> {
     if !is_tls {
         return Box::new(stream);
     }
-    let config =
-        ClientConfig::builder_with_provider(Arc::new(roundel::runtime::tls::provider(true)))
-            .with_safe_default_protocol_versions()
-            .expect("the provider has both versions")
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate))
-            .with_no_client_auth();
-    let tls = ClientConnection::new(Arc::new(config), to.ip().into());
+    let tls = ClientConnection::new(Arc::new(tls_config()), to.ip().into());
     Box::new(StreamOwned::new(tls.expect("a valid name"), stream))
 }
 
