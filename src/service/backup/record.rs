@@ -143,11 +143,13 @@ impl Backups<'_> {
         let mut all = known.clone();
         let seen = lock(&self.state.writers).clone().into_iter();
         all.extend(seen.filter(|it| it.1.contains(bucket)).map(|it| it.0));
-        all.retain(|it| self.service.s3_key(it).is_some());
-        match all.is_empty() {
-            true => known,
-            false => all.into_iter().take(KEYS_MAX).collect(),
+        let is_valid = |key: &String| self.service.s3_key(key).is_some();
+        if all.iter().any(is_valid) {
+            all.retain(is_valid);
+        } else if !known.is_empty() {
+            return known;
         }
+        all.into_iter().take(KEYS_MAX).collect()
     }
 
     /// Returns whether the ring is known to have none of the backup's keys.

@@ -128,10 +128,12 @@ impl Backups<'_> {
     /// Queues each bucket whose record lacks an S3 key that has uploaded to it through this board.
     /// Two boards may write a record at the same time, and the later write wins.
     fn note_missing_writers(&self) {
-        let mut writers = lock(&self.state.writers).clone();
-        writers.retain(|key, _| self.service.s3_key(key).is_some());
+        let writers = lock(&self.state.writers).clone();
         for (key, buckets) in writers {
-            let lacks_key = |it: Record| !it.has_job && !it.keys.contains(&key);
+            let is_valid = self.service.s3_key(&key).is_some();
+            let lacks_key = |it: Record| {
+                !it.has_job && (it.keys.is_empty() || is_valid && !it.keys.contains(&key))
+            };
             for bucket in buckets {
                 if self.record(&bucket).is_some_and(lacks_key) {
                     self.read_again(&bucket);

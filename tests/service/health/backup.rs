@@ -263,6 +263,18 @@ fn key_stays_known_when_another_board_records_a_new_backup_later() {
 }
 
 #[test]
+fn key_that_is_revoked_before_the_first_record_stops_its_backup() {
+    in_ring(2, async || {
+        let key = insist(0, "make_s3_key", json!(["write"])).await;
+        let line = "PUT /dav/private/photo.jpg";
+        assert!(credential::send(FIRST, line, &key, true).await < 300);
+        revoke(key["access_key"].as_str().unwrap()).await;
+        write_repository().await;
+        assert_state("stopped", &["backup_stopped"]).await;
+    });
+}
+
+#[test]
 fn emptied_backup_stays_a_problem_until_it_is_retired() {
     in_ring(1, async || {
         set_up().await;
