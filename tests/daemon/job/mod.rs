@@ -100,6 +100,7 @@ on_both! {
     untidy_list_of_folders_means_the_same,
     damaged_backup_is_repaired_and_restored,
     restore_takes_a_day_and_a_folder_and_is_not_backed_up,
+    new_computer_keeps_the_folders_of_the_earlier_one,
     restore_checks_the_room_and_judges_errors_by_their_text,
     cloud_files_are_left_out_where_restic_can,
     own_folder_is_left_out_and_yes_is_an_answer,

@@ -177,6 +177,36 @@ restore_finds_the_folders_of_an_earlier_computer() {
     has printed 'hidden files'
 }
 
+# continue_after LINE...: a new job, for which no folder was chosen, finds a report with these lines.
+continue_after() {
+    printf '%s\n' state=good files=1 "$@" >earlier
+    s3 roundel-report.txt -T earlier
+    rm "$backup/files" "$backup/folders"
+}
+
+new_computer_keeps_the_folders_of_the_earlier_one() {
+    sed -i "s/\(^folder=\| -folder \)'Documents'/\1''/" block
+    paste_block
+    reported "home=$HOME" "folder=$HOME"
+    mkdir 'disk é' && echo la >'disk é/song'
+    continue_after home=/old/anna folder=/old/anna/Documents "folder=$PWD/disk é"
+    paste_block
+    reported state=good files=2 "folder=$HOME/Documents" "folder=$PWD/disk é"
+    job_fails restore Pictures
+    has printed "has no .*Pictures. It holds: .*disk"
+    continue_after system=Windows 'folder=C:\Users\Anna\Pictures' 'folder=C:\Users\Annabel'
+    job_fails now
+    reported state=missing "folder=$HOME/Pictures" 'missing=.*Annabel'
+    echo y | job repair
+    reported state=good files=1
+    # A day's last backup is not restored if it has been found to lack files.
+    rm home/Pictures/photo && : >home/Pictures/empty
+    job_fails now
+    job restore "$(date +%F)" Pictures
+    [ "$(cat home/restored-*"$HOME/Pictures/photo")" = beach ]
+    has printed 'A NEWER backup exists'
+}
+
 restore_checks_the_room_and_judges_errors_by_their_text() {
     head -c 3000000 /dev/urandom >home/Documents/film
     mock restic '"$RESTIC" "$@" || exit; case $* in *--target*) ! grep -s . "$COMPUTER/said" >&2 ;; esac'

@@ -69,7 +69,7 @@ export async function backUp(proposed) {
     fields: [{ name: 'computer', label: 'This computer is', options, hint: 'Each computer needs a backup of its own. Choose that of another computer only if this one replaces it, and get its files back first, with Open. If the other stays in use, give it a new backup.', when: () => known.length > 0 },
       { name: 'bucket', label: 'Its name', spelling: 'bucket', value: 'computer', complete: numbering(unstarted), hint: 'A number is added, so that no other backup has the same name.', when: isNew },
       { name: 'system', label: 'It runs', options: SYSTEMS, value: SYSTEM_OF_JOB[backups.find((it) => it.bucket === proposed)?.job?.system ?? ''] ?? /Windows|Mac/.exec(navigator.userAgent)?.[0].toLowerCase() ?? 'linux' },
-      { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents` or `/srv/photos`. Leave this empty for your home folder, or to keep the folders of an existing backup. Links to other places are not followed.' },
+      { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents` or `/srv/photos`. Leave this empty for your home folder. A backup that this page has set up keeps its folders, also on a new computer. Links to other places are not followed.' },
       { ...notify.daysField(DAYS), label: 'Warn me after this many days without a backup', when: isNew }, { ...keep, when: (values) => isNew(values) && keep.when?.(values) === true }],
     async submit(values) {
       const [{ system, folder, days }, bucket] = [values, isNew(values) ? values.bucket : values.computer];

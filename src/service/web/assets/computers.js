@@ -178,7 +178,7 @@ async function restore(bucket) {
   const job = (await inventory.find(bucket))?.job;
   if (!job) return openSheet(bucket);
   return reveal(`Restore ${bucket}`, ['For some files or an earlier day, choose Open instead.',
-    'On a new computer, choose Open and Download everything. Unpack the archive, with its hidden files, into your home folder, and delete it. Then choose Back up this computer.', ...pasting(job, bucket, 'restore'),
+    `On a new computer, choose Open, and download each folder that was backed up (${job.folders.join(', ') || 'your home folder'}). Unpack its archive, with the hidden files, into that folder’s new place, and delete it. Then choose Back up this computer.`, ...pasting(job, bucket, 'restore'),
     `It copies the last good backup into a new folder, and changes none of your files. ${job.version >= CURRENT_JOB ? 'It checks first that there is room.'
       : 'Check first that the disk has room for all of it: this computer’s job does not.'}`]);
 }

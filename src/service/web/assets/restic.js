@@ -7,7 +7,7 @@ import { Failure } from './wire.js';
  * @property {string} system `linux`, `mac` or `windows`.
  * @property {string} bucket
  * @property {string} folder One line as the user typed it: an absolute path, or one below the home folder.
- * If it is empty, an existing backup keeps its folders, and a new one gets the home folder.
+ * It is added to the folders of an earlier job. Without any folder, the job takes the home folder.
  * @property {string} exists Empty unless the bucket has a repository already.
  * @property {string} access_key
  * @property {string} secret_key

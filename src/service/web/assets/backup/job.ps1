@@ -155,7 +155,7 @@ function Finish([string]$state, [string]$message) {
     Save cause $message
     $counts = 'good_s', 'verified_s', 'files', 'bytes', 'locked', 'closed' | ForEach-Object { "$_=$(Number $_)" }
     $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(ReadFolders | ForEach-Object { "folder=$_" })
-    $text = (@("state=$state", 'job=3', "computer=$([Environment]::MachineName)", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
+    $text = (@("state=$state", 'job=3', "computer=$([Environment]::MachineName)", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "home=$HOME", "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
     $report = [Text.Encoding]::UTF8.GetBytes($text)[0..3999]
     [IO.File]::WriteAllBytes("$here/report", $report)
     Signed (Load host) roundel-report.txt '-X', 'PUT', '-H', 'Content-Type: text/plain', '--data-binary', '@report' $report >$null
@@ -282,6 +282,16 @@ function DescribeLatest {
     "files=$files", "bytes=$bytes"
 }
 
+# Returns the folders of an earlier report, with this home folder in place of the earlier one.
+# The report of release 0.1.0 names no home folder, so the first path that looks like one stands for it.
+function EarlierFolders([string[]]$report) {
+    $folders, $usual = @($report -match '^folder=' -replace '^folder='), '^((.:)?[/\\](home|Users)[/\\][^/\\]+).*'
+    $old = @($report -match '^home=' -replace '^home=') + @($folders -match $usual -replace $usual, '$1') | Select-Object -First 1
+    $folders | ForEach-Object {
+        if ($old -and $_ -match "^$([regex]::Escape($old))([/\\]|$)") { [IO.Path]::GetFullPath($HOME + $_.Substring($old.Length).Replace('\', '/')) } else { $_ }
+    }
+}
+
 function BackUp {
     Save cause "The last backup has not finished. See $here\log"
     # After days without a start, the computer may only have been off.
@@ -289,12 +299,15 @@ function BackUp {
     # A computer that has just woken up may have no network yet.
     if ($mode -eq 'locked' -and -not (Probe (Load host))) { Start-Sleep $patience }
     FindRing
-    # A job compares its first backup with the last good one of the job before it, which may have left no report.
+    # A job keeps the folders of the job before it. It compares its first backup with that job's last good one,
+    # which may have no report.
     if (-not (Load files)) {
-        $earlier = @(Signed (Load host) roundel-report.txt)
-        if (-not $earlier) { $earlier = @(DescribeLatest) }
+        Signed (Load host) roundel-report.txt '-o', 'earlier'
+        $earlier = @(if ($LASTEXITCODE) { DescribeLatest } else { Load earlier })
+        Save folders (@(Load folders) + @(EarlierFolders $earlier) | Select-Object -Unique)
         'good_s', 'snapshot', 'bytes', 'files' | ForEach-Object { Save $_ ($earlier -match "^$_=" -replace '.*=') }
     }
+    if (-not (Load folders)) { Save folders $HOME }
     ListFolders
     if (Load missing) {
         'These folders are missing, empty or unreadable:'; Load missing
@@ -338,14 +351,15 @@ function BackUp {
     Finish good "The backup is good: $(Number files) files."
 }
 
-# Returns the last snapshot of a day, or else the wanted one.
+# Returns the wanted snapshot, or the last one of another day.
 function ChooseSnapshot([string]$day, [string]$wanted) {
     $time, $id, $days, $isWanted = '', '', @(), $false
     foreach ($it in [regex]::Matches("$(Restic --no-lock snapshots --json)", '"(time|original|id)":"([^"]*)')) {
         $name, $value = $it.Groups[1].Value, $it.Groups[2].Value
         if ($name -eq 'time') { $time, $isWanted = $value.Substring(0, 10), $false; $days += $time; continue }
         $isWanted = $isWanted -or $value.StartsWith($wanted)
-        if ($name -eq 'id' -and ($time -eq $day -or (-not $day -and $isWanted))) { $id = $value }
+        if ($name -eq 'id' -and $isWanted -and $day -in '', $time) { return $value }
+        if ($name -eq 'id' -and $time -eq $day) { $id = $value }
     }
     if ($id) { return $id }
     if ($day) { @("There is no backup of $day. These days have one:") + ($days | Sort-Object -Unique) | Write-Host; exit 1 }
@@ -357,7 +371,11 @@ function ChooseSnapshot([string]$day, [string]$wanted) {
 function CheckRoom([string]$id, [string]$folder, [string]$place) {
     [long]$needed = 0
     Restic --no-lock ls --json --recursive $id $folder | ForEach-Object { if ($_ -match '"path":') { $needed += 4096 + [long]('0' + [regex]::Match($_, '(?<="size":)\d+').Value) } }
-    if (-not $needed -and -not $LASTEXITCODE) { "That backup has no $folder. Give another day, or search for it: choose Open under Backups on the web page."; exit 1 }
+    if (-not $needed -and -not $LASTEXITCODE) {
+        "That backup has no $folder. It holds: $(@(Restic --no-lock ls $id /none) -match '^snapshot' -replace '^.*? of \[|\] (filtered by|at) .*')"
+        'Give a full path in it, or another day. Or search for it: choose Open under Backups on the web page.'
+        exit 1
+    }
     # A network share has no drive.
     try { $disk = [IO.DriveInfo]::new($place) } catch { "The room in $place is unknown. This needs $([long]($needed / 1e6) + 1) MB."; return }
     $free = [Math]::Max(0.0, $disk.AvailableFreeSpace - [Math]::Min(1e9, $disk.TotalSize / 10))
@@ -408,7 +426,7 @@ function Restore {
     if ($retry) { 'This is the backup that had failed. If you gave up files, they are EMPTY OR INCOMPLETE in it, so overwrite none of yours.' }
     if ($retry -and $folder -eq '/') { Save retry }
     'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
-    if (-not $day -and (Load report) -match '^state=(incomplete|shrunk|damaged)$') {
+    if ((-not $day -or $id.StartsWith((@(Load snapshot) + 'none')[0])) -and (Load report) -match '^state=(incomplete|shrunk|damaged)$') {
         'A NEWER backup exists, which lacks files. To get files from it too, choose Open under Backups on the web page.'
     }
 }

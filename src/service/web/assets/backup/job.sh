@@ -200,7 +200,7 @@ notify() {
 finish() {
     printf '%s\n' "$2" | tee cause
     {
-        printf '%s\n' "state=$1" job=3 "computer=$(uname -n)" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)"
+        printf '%s\n' "state=$1" job=3 "computer=$(uname -n)" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)" "home=${HOME%/}"
         for name in good_s verified_s files bytes locked closed; do echo "$name=$(number $name)"; done
         echo "snapshot=$(grep -s . snapshot)"
         echo "links=$(grep -c . links)"
@@ -360,9 +360,25 @@ describe_latest() {
         END { printf "files=%.0f\nbytes=%.0f\n", files, bytes }'
 }
 
-# A job compares its first backup with the last good one of the job before it, which may have left no report.
+# Prints the folders of the report `earlier`, with this home folder in place of the earlier one.
+# The report of release 0.1.0 names no home folder, so the first path that looks like one stands for it.
+earlier_folders() {
+    LC_ALL=C awk '
+        /^system=Windows/ { is_windows = 1 }
+        is_windows { gsub(/\\/, "/") }
+        sub(/^home=/, "") { home = $0; next }
+        sub(/^folder=/, "") {
+            if (home == "" && match($0, "^(.:)?/(home|Users)/[^/]+")) home = substr($0, 1, RLENGTH)
+            if (home != "" && index($0 "/", home "/") == 1) $0 = ENVIRON["HOME"] substr($0, length(home) + 1)
+            print
+        }' earlier
+}
+
+# A job keeps the folders of the job before it. It compares its first backup with that job's last good one,
+# which may have no report.
 load_baseline() {
     signed roundel-report.txt /dev/null -o earlier || describe_latest >earlier
+    { grep -as . folders || :; earlier_folders; } | awk '!seen[$0]++' >folders.new && mv folders.new folders
     for name in good_s snapshot bytes files; do sed -n "s/^$name=//p" earlier >$name; done
 }
 
@@ -396,11 +412,13 @@ absolute() (
     printf '%s\n' "${PWD%/}$rest"
 )
 
-# Sets `id` to the last snapshot of `day`, or else to the last good one.
+# Sets `id` to the last good snapshot, or to the last one of another `day`.
 choose_snapshot() {
     restic --no-lock snapshots --json | grep -oE '"(time|original|id)":"[^"]*' >days || :
     if [ -n "$day" ]; then
-        id=$(awk -F'"' -v day="$day" '$2 == "time" { fits = index($4, day) == 1 } fits && $2 == "id" { print $4 }' days | tail -n 1 | grep .) && return
+        ids=$(awk -F'"' -v day="$day" '$2 == "time" { fits = index($4, day) == 1 } fits && $2 == "id" { print $4 }' days)
+        id=$(echo "$ids" | grep "^$(grep -s . snapshot || echo none)") && day='' && return
+        id=$(echo "$ids" | tail -n 1 | grep .) && return
         echo "There is no backup of $day. These days have one:" && sed -n 's/^"time":"\(.\{10\}\).*/\1/p' days | sort -u && exit 1
     fi
     # For a week, a restore that has failed is tried again. A repair may have replaced its snapshot.
@@ -409,9 +427,10 @@ choose_snapshot() {
         { id=latest && echo 'The last good backup was not found, so you get the newest. It may LACK FILES.'; }
 }
 
-# Sets `root` to the folder that the snapshot holds, if that is only one. On another computer it had another path.
+# Sets `roots` to the folders that the snapshot holds, and `root` if that is only one. On another computer it had another path.
 find_root() {
     root=$(./restic --no-lock ls "$id" /none 2>/dev/null | LC_ALL=C sed -nE '1{s/\] (filtered by|at) .*//; s/^snapshot [0-9a-f]* of \[//p;}')
+    roots=$root
     case $root in *' /'*) root= ;; esac
     case $folder/ in "$root"/*) return ;; esac
     case $root in "$folder"/*) return ;; esac
@@ -422,7 +441,8 @@ find_root() {
 check_room() {
     needed_kb=$({ ./restic --no-lock ls --json --recursive "$id" "${folder:-/}" 2>/dev/null || echo '"path":'; } |
         awk '/"path":/ { kb += 4; if (match($0, /"size":[0-9]*/)) kb += substr($0, RSTART + 7, RLENGTH - 7) / 1024 } END { printf "%.0f", kb }')
-    [ "$needed_kb" != 0 ] || { printf 'That backup has no %s. Give another day, or search for it: choose Open under Backups on the web page.\n' "$folder" && exit 1; }
+    [ "$needed_kb" != 0 ] || { printf '%s\n' "That backup has no $folder. It holds: $roots" \
+        'Give a full path in it, or another day. Or search for it: choose Open under Backups on the web page.' && exit 1; }
     free_kb=$(df -Pk "$place/" | awk 'END { for (at = NF; $at !~ /%$/; at--); kept = $(at - 3) / 10; kb = $(at - 1) - (kept < 1e6 ? kept : 1e6); printf "%.0f", (kb > 0 ? kb : 0) }')
     [ "$needed_kb" -le "$free_kb" ] && return
     printf '%s\n' "NOTHING was restored. It needs $((needed_kb / 1000 + 1)) MB, and $place/ can spare $((free_kb / 1000)) MB." \
@@ -514,6 +534,7 @@ if [ "$mode" = repair ] || [ "$(find started -mtime +2 2>/dev/null)" ]; then sch
 [ "$mode" != scheduled ] || (find_ring >/dev/null) || sleep "$patience_s"
 find_ring
 [ -e files ] || load_baseline
+[ -s folders ] || printf '%s\n' "$HOME" >folders
 list_folders
 if [ -s missing ]; then
     echo 'These folders are missing, empty or unreadable:' && cat missing

@@ -57,7 +57,7 @@ try {
         'exit $LASTEXITCODE')
     Set-ExecutionPolicy Bypass -Scope Process -Force
     OpenRepository "$dir/restic.new.ps1"
-    if ($folder -or -not (Load folders)) { Save folders (@(Load folders) + $chosen | Select-Object -Unique) }
+    if ($folder) { Save folders (@(Load folders) + $chosen | Select-Object -Unique) }
     Save restic.ps1 (Load restic.new.ps1); Save run.ps1 $job
     Save login "user = ${access_key}:$secret_key", 'aws-sigv4 = aws:amz:roundel:s3'
     Save set_up_s ([DateTimeOffset]::UtcNow.ToUnixTimeSeconds())

@@ -58,7 +58,7 @@ END
 job >run.new
 chmod +x restic.new run.new
 open_repository
-if [ -n "$folder" ] || [ ! -s folders ]; then
+if [ -n "$folder" ]; then
     # An editor may have left the last line without its newline.
     { grep -as . folders || :; grep -qsxF "$chosen" folders || printf '%s\n' "$chosen"; } >folders.new
     mv folders.new folders
