@@ -175,6 +175,10 @@ restore_finds_the_folders_of_an_earlier_computer() {
     job restore "$day"
     has printed 'Your files are in .*/restored-.*/earlier home$'
     has printed 'hidden files'
+    rm -r home/restored-*
+    restic_of_job backup --time "$day 13:00:00" "$PWD/earlier home/Documents"
+    job restore "$day" Documents/note
+    [ "$(cat "$(sed -n 's/^Your files are in //p' printed)")" = old ]
 }
 
 # continue_after LINE...: a new job, for which no folder was chosen, finds a report with these lines.
@@ -188,7 +192,11 @@ new_computer_keeps_the_folders_of_the_earlier_one() {
     sed -i "s/\(^folder=\| -folder \)'Documents'/\1''/" block
     paste_block
     reported "home=$HOME" "folder=$HOME"
-    mkdir 'disk é' && echo la >'disk é/song'
+    # The report also has a subfolder that has moved behind a link.
+    mv home/Pictures 'disk é' && ln -s "$PWD/disk é" home/Pictures
+    job now
+    reported state=good "folder=$PWD/disk é"
+    rm home/Pictures && cp -r 'disk é' home/Pictures
     continue_after home=/old/anna folder=/old/anna/Documents "folder=$PWD/disk é"
     paste_block
     reported state=good files=2 "folder=$HOME/Documents" "folder=$PWD/disk é"

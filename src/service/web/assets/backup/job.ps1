@@ -154,7 +154,7 @@ function Finish([string]$state, [string]$message) {
     Write-Host $message
     Save cause $message
     $counts = 'good_s', 'verified_s', 'files', 'bytes', 'locked', 'closed' | ForEach-Object { "$_=$(Number $_)" }
-    $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(ReadFolders | ForEach-Object { "folder=$_" })
+    $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(@(ReadFolders) + @(Load followed) | ForEach-Object { "folder=$_" })
     $text = (@("state=$state", 'job=3', "computer=$([Environment]::MachineName)", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "home=$HOME", "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
     $report = [Text.Encoding]::UTF8.GetBytes($text)[0..3999]
     [IO.File]::WriteAllBytes("$here/report", $report)
@@ -191,7 +191,7 @@ function Relocated([string]$path) {
 
 # Saves the folders to back up as found, and those within them that cannot be opened as denied.
 function ListFolders {
-    $found, $missing, $links, $unplugged, $seen = @(), @(), @(), @(), @(Load seen)
+    $found, $followed, $missing, $links, $unplugged, $seen = @(), @(), @(), @(), @(), @(Load seen)
     foreach ($it in ReadFolders) {
         $real = @(@($it) + @(Relocated $it) | ForEach-Object { Resolve $_ } | Where-Object { HasFile $_ })
         if ($real) { $found += $real } else { $missing += $it }
@@ -200,13 +200,14 @@ function ListFolders {
     foreach ($sub in @($found | ForEach-Object { Get-ChildItem -LiteralPath $_ } | Where-Object { $_.PSIsContainer -or $_.FullName -in $seen })) {
         $it = $sub.FullName
         if (-not $sub.LinkType) { if ($it -notin $seen) { $seen += $it } }
-        elseif ($it -in $seen) { if (HasFile (Resolve $it)) { $found += Resolve $it } else { $unplugged += "The link leads to no files: $it" } }
-        elseif ((Resolve $it) -notin $found) { $links += "NOT in the backup, because it is a link: $it" }
+        elseif ($it -in $seen) { if (HasFile (Resolve $it)) { $followed += Resolve $it } else { $unplugged += "The link leads to no files: $it" } }
+        elseif ((Resolve $it) -notin $found + $followed) { $links += "NOT in the backup, because it is a link: $it" }
     }
+    $found += $followed
     $errors = @()
     if ($found) { Get-ChildItem -Directory -Recurse -LiteralPath $found -ErrorAction SilentlyContinue -ErrorVariable errors >$null }
     Save denied ($unplugged + @($errors | Where-Object { $_.CategoryInfo.Category -eq 'PermissionDenied' } | ForEach-Object { "Cannot open $($_.TargetObject)" }))
-    Save found $found; Save missing $missing; Save links $links; Save seen $seen; Save closed @(Load denied).Count
+    Save found $found; Save followed $followed; Save missing $missing; Save links $links; Save seen $seen; Save closed @(Load denied).Count
     $links; Load denied
 }
 

@@ -205,7 +205,7 @@ finish() {
         echo "snapshot=$(grep -s . snapshot)"
         echo "links=$(grep -c . links)"
         sed 's/^/missing=/' missing
-        sed 's/^/folder=/' chosen
+        sed 's/^/folder=/' chosen followed
     } | head -c 4000 >report
     signed roundel-report.txt report -X PUT -H 'Content-Type: text/plain' --data-binary @report >/dev/null ||
         { echo 'The ring did not take the report.'; rm -f last; }
@@ -227,11 +227,11 @@ follow_links() {
         sub=$entry/
         [ -L "$entry" ] || { [ ! -d "$sub" ] || grep -qsxF "$sub" seen || printf '%s\n' "$sub" >>seen; continue; }
         if grep -qsxF "$sub" seen; then
-            (cd -P "$sub" && has_file && pwd) >>found || printf 'The link leads to no files: %s\n' "$sub" >>unplugged
+            (cd -P "$sub" && has_file && pwd) >>followed || printf 'The link leads to no files: %s\n' "$sub" >>unplugged
             continue
         fi
         real=$(cd -P "$sub" 2>/dev/null && pwd) || continue
-        case $real in "$1"/*) ;; *) grep -qxF "$real" found || printf 'NOT in the backup, because it is a link: %s\n' "$sub" ;; esac
+        case $real in "$1"/*) ;; *) grep -qxF "$real" roots followed || printf 'NOT in the backup, because it is a link: %s\n' "$sub" ;; esac
     done
 }
 
@@ -263,8 +263,9 @@ list_folders() {
     while IFS= read -r it; do
         (cd -P "$it" 2>/dev/null && has_file && pwd) || printf '%s\n' "$it" >>missing
     done <chosen >roots
-    cp roots found && : >unplugged
+    : >followed && : >unplugged
     while IFS= read -r it; do follow_links "$it"; check_hidden "$it"; done <roots >links
+    cat roots followed >found
     while IFS= read -r it; do
         (cd "$it" && LC_ALL=C find . \( -name '.?*' -o -name lost+found -o -path ./Library \) -prune -o -size -1 >/dev/null) || :
     done <found 2>&1 | grep -aE '(denied|permitted)$' | sort - unplugged >denied
@@ -434,7 +435,9 @@ find_root() {
     case $root in *' /'*) root= ;; esac
     case $folder/ in "$root"/*) return ;; esac
     case $root in "$folder"/*) return ;; esac
-    case $folder in "$(absolute .)"/*) folder=$root${folder#"$(absolute .)"} ;; esac
+    below_home=${folder#"$(absolute .)"}
+    case $folder in "$(absolute .)"/*) ;; *) return ;; esac
+    case $below_home/ in "/${root##*/}"/*) folder=${root%/*}$below_home ;; *) folder=$root$below_home ;; esac
 }
 
 # A full disk would also stop the backups. So a tenth of it, or a gigabyte, must stay free.
