@@ -72,7 +72,7 @@ kernel_panic() {
 unusable_data_partition() {
     zero 192 256
     power_on
-    eventually reports '^the data partition cannot be used'
+    eventually reports '^\[data_partition_unusable] the data partition cannot be used'
 }
 
 ordinary_boots() {
