@@ -15,11 +15,13 @@ root=${script%/tests/stores/*}
 program=${2:+$(realpath "$2")}
 
 if [ -z "$program" ]; then
-    source=$root/target/releases/$commit
-    mkdir -p "$source"
+    # Below this checkout, Cargo would take an early release for a member of its workspace.
+    source=$(mktemp -d) built=$root/target/releases/$commit
+    trap 'rm -rf "$source"' EXIT
     git -C "$root" archive "$commit" | tar -xC "$source"
-    cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$source/target"
-    program=$source/target/debug/roundel
+    cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$built"
+    rm -rf "$source"
+    program=$built/debug/roundel
 fi
 if [ "${3:-}" != --in-namespace ]; then
     exec unshare --map-root-user --net "$script" "$commit" "$program" --in-namespace
