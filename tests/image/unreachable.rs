@@ -46,11 +46,11 @@ fn board_without_a_network_says_so_on_its_screen_and_in_a_note_without_secrets()
         "Host roundel-770000 Address http://{}/",
         guest.endpoint().ip()
     );
-    wait_output(
-        &mut guest,
-        SCREEN,
-        &format!("{address} Problem wifi.conf names a network"),
-    );
+    let advice = "Problem The Wi-Fi settings cannot be used";
+    let screen = wait_output(&mut guest, SCREEN, advice);
+    for part in [address.as_str(), "wifi.conf names a network"] {
+        assert!(screen.contains(part), "{part}: {screen}");
+    }
     let log = wait_output(&mut guest, "cat /run/log/roundel", "code=");
     let console_code = &log.split("code=").nth(1).unwrap()[..9];
     let card_code = guest::read_boot_file(&lone.card, "owner-code.txt");
