@@ -37,9 +37,13 @@ fn inspect(browser: &Browser, name: &str) {
 /// Waits until the browser has saved a download under this name, and takes it.
 pub fn take_download(root: &Path, name: &str) -> Vec<u8> {
     let path = root.join("downloads").join(name);
-    let bytes = until(name, DEADLINE, || {
-        fs::read(&path).map_err(|it| it.to_string())
+    let partial = path.with_added_extension("crdownload");
+    until(name, DEADLINE, || {
+        // Chromium creates an empty file of this name, and then renames the partial file over it.
+        let is_complete = path.exists() && !partial.exists();
+        is_complete.then_some(()).ok_or("not saved".to_owned())
     });
+    let bytes = fs::read(&path).unwrap();
     fs::remove_file(path).unwrap();
     bytes
 }
