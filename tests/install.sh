@@ -116,15 +116,17 @@ echo "wireshark-common wireshark-common/install-setuid boolean false" | debconf-
 apt-get update -q
 apt_install $(echo "$needs" | sed -n 's/^system //p')
 # Only one apt-get can install at a time, so the other downloads run beside it.
-echo "$needs" | while read -r place _; do
-    case $place in
-    cross) image/cross.sh --tools ;;
-    library) install_npm ;;
-    venv) install_pypi ;;
-    esac </dev/null
-done &
-others=$!
+others=
 trap wait EXIT
+for place in $(echo "$needs" | cut -d ' ' -f 1); do
+    case $place in
+    cross) image/cross.sh --tools & ;;
+    library) install_npm & ;;
+    venv) install_pypi & ;;
+    *) continue ;;
+    esac
+    others="$others $!"
+done
 echo "$needs" | while read -r place packages; do
     case $place in
     cross | library | system | venv) ;;
@@ -132,4 +134,6 @@ echo "$needs" | while read -r place packages; do
     *) unpack "$place" $packages ;;
     esac </dev/null
 done
-wait $others
+for job in $others; do
+    wait "$job"
+done
