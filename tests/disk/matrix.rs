@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
 
-use memchr::memmem::find;
+use memchr::memmem::{find, find_iter};
 use nix::sys::signal::Signal;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
@@ -208,11 +208,16 @@ fn damage(home: &Home, board: usize, case: Case, dead_file: &Path) {
     .unwrap();
 }
 
+/// Searches for the start of the text, because preparing a search for all of it takes far longer.
+fn contains(bytes: &[u8], text: &[u8]) -> bool {
+    find_iter(bytes, &text[..text.len().min(32)]).any(|at| bytes[at..].starts_with(text))
+}
+
 /// Returns, for each name, whether its key and its file are intact on these disks.
 fn intact(disks: &[PathBuf]) -> Vec<[bool; 2]> {
     let files = disks.iter().flat_map(|it| files_below(it));
     let all = Vec::from_iter(files.map(|it| read(&it)));
-    let has = |text: &str| all.iter().any(|it| find(it, text.as_bytes()).is_some());
+    let has = |text: &str| all.iter().any(|it| contains(it, text.as_bytes()));
     let of_name = |name: &&str| {
         let (file, record) = (content(name, FILE_BYTES), format!("text/x-{name}"));
         let (large, small) = file.split_at(FILE_PARTS[0]);

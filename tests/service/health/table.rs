@@ -212,7 +212,9 @@ pub(super) async fn upload(name: &str, bytes: usize) -> Option<Bytes> {
         "PUT /files/{PRIVATE}/{}",
         name.replace('#', &"0a".repeat(32))
     );
-    http(0, &line, name.bytes().cycle().take(bytes).collect()).await
+    let mut body = name.as_bytes().repeat(bytes.div_ceil(name.len()));
+    body.truncate(bytes);
+    http(0, &line, body.into()).await
 }
 
 async fn dismiss(report: &str) {
