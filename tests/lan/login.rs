@@ -29,11 +29,14 @@ roundel nodes --address none
 roundel notify add ntfy.sh 2>&1 | grep 'must begin with'
 "#;
 
+/// Keeps what `grep` reads, so that a failure shows what the command has printed.
+const GREP: &str = r#"grep() { tee /dev/stderr | command grep "$@"; }"#;
+
 pub fn run_on_laptop(lab: &Lab, script: &str) {
     let mut shell = process::command("sh");
     shell.args([
         "-exc",
-        &format!("roundel() {{ '{ROUNDEL}' \"$@\"; }}; {script}"),
+        &format!("roundel() {{ '{ROUNDEL}' \"$@\"; }}; {GREP}; {script}"),
     ]);
     shell
         .current_dir(lab.directory())
