@@ -81,7 +81,31 @@ struct ServerIdentity {
 }
 
 /// Chooses the certificate for a connection to this address.
-struct Resolver(Arc<ServerIdentity>, IpAddr);
+struct Resolver(Arc<ServerIdentity>, IpAddr, OnceLock<RingChoice>);
+
+/// Whether a connection has got the ring's certificate, and which. It has no such choice if it gets
+/// the same certificate whatever the ring's settings are, as the command line does.
+#[derive(Clone)]
+pub(crate) struct RingChoice {
+    ring: Arc<FailoverState>,
+    name: Option<String>,
+    local: IpAddr,
+    presented: Option<Arc<CertifiedKey>>,
+}
+
+impl RingChoice {
+    /// Waits until the same client would get another certificate on a new connection.
+    pub(crate) async fn outdated(&self) {
+        let presented = self.presented.as_ref().map(|it| &it.cert);
+        loop {
+            let current = self.ring.certificate_for(self.name.as_deref(), self.local);
+            if current.as_ref().map(|it| &it.cert) != presented {
+                return;
+            }
+            self.ring.certificate_changed().await;
+        }
+    }
+}
 
 impl std::fmt::Debug for Resolver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -138,27 +162,41 @@ impl Terminator {
     /// Fails if the client disconnects, has neither TLS 1.3 nor 1.2, or offers neither `http/1.1`
     /// nor `h2`.
     pub async fn accept(&self, stream: Opened<TcpStream>) -> io::Result<EstablishedTls> {
-        let (mut config, local) = ((*self.config).clone(), stream.get_ref().local_addr()?);
-        config.cert_resolver = Arc::new(Resolver(self.own.clone(), local.ip().to_canonical()));
+        Ok(self.accept_with_choice(stream).await?.0)
+    }
+
+    /// Like [`Terminator::accept`], but also returns how the ring's certificate was chosen.
+    pub(crate) async fn accept_with_choice(
+        &self,
+        stream: Opened<TcpStream>,
+    ) -> io::Result<(EstablishedTls, Option<RingChoice>)> {
+        let local = stream.get_ref().local_addr()?.ip().to_canonical();
+        let resolver = Arc::new(Resolver(self.own.clone(), local, OnceLock::new()));
+        let mut config = (*self.config).clone();
+        config.cert_resolver = resolver.clone();
         let mut stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
         let (_, connection) = stream.get_mut();
         connection.set_buffer_limit(Some(SEND_BUFFER_BYTES_MAX));
-        Ok(stream.into())
+        Ok((stream.into(), resolver.2.get().cloned()))
     }
 }
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let (Resolver(own, local), name) = (self, hello.server_name());
+        let (Resolver(own, local, choice), name) = (self, hello.server_name());
         // The command line of every release sends no name, and offers only this scheme.
         if name.is_some() || hello.signature_schemes() != [SignatureScheme::ECDSA_NISTP256_SHA256] {
             if let Some(chain) = name.and_then(|it| own.imported.get()?.for_host(it)) {
                 return Some(chain.certified().clone());
-            } else if let Some(ring) = own
-                .ring
-                .get()
-                .and_then(|it| it.certificate_for(name, *local))
-            {
+            }
+            let choose = |ring: &Arc<FailoverState>| RingChoice {
+                ring: ring.clone(),
+                name: name.map(str::to_owned),
+                local: *local,
+                presented: ring.certificate_for(name, *local),
+            };
+            let choice = own.ring.get().map(|it| choice.get_or_init(|| choose(it)));
+            if let Some(ring) = choice.and_then(|it| it.presented.clone()) {
                 return Some(ring);
             } else if let Some(renewed) = own.renewal.get().and_then(|it| it(name, *local)) {
                 *write_lock(&own.certified) = certified(&own.key, renewed);
@@ -180,7 +218,7 @@ fn server_config(own: Arc<ServerIdentity>, has_aes: bool) -> Result<ServerConfig
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(Resolver(own, [0; 4].into())));
+        .with_cert_resolver(Arc::new(Resolver(own, [0; 4].into(), OnceLock::new())));
     config.ignore_client_order = !has_aes;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

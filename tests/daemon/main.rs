@@ -37,6 +37,7 @@ mod process;
 mod program;
 mod request;
 mod restic;
+mod ring_certificate;
 mod script;
 mod script_limit;
 mod site;

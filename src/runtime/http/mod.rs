@@ -49,7 +49,7 @@ use roundel_service::stream::{AnswerBody, GRANT_PERIOD, Grant};
 use roundel_telemetry as telemetry;
 
 use super::reception::{Client, Connections, Slot, canonical, stopped};
-use super::tls::{Channel, HANDSHAKE_BYTE};
+use super::tls::{Channel, HANDSHAKE_BYTE, RingChoice};
 use super::{decube, opening, post};
 
 use body::BodyError;
@@ -112,7 +112,7 @@ pub(crate) async fn serve_connection(client: Client, connections: Arc<Connection
         HANDSHAKE_BYTE => Box::pin(open_tls(stream, deadline, from, &slot, &connections)).await,
         byte if byte.is_ascii_alphabetic() || opening::begins_frame(&[byte]) => {
             match timeout_at(deadline, opening::head(stream)).await {
-                Ok(Ok(opened)) => Some(Channel::Plain(opened)),
+                Ok(Ok(opened)) => Some((Channel::Plain(opened), None)),
                 _ => None,
             }
         }
@@ -121,7 +121,7 @@ pub(crate) async fn serve_connection(client: Client, connections: Arc<Connection
             None
         }
     };
-    if let Some(channel) = opened {
+    if let Some((channel, choice)) = opened {
         let info = ConnectionInfo {
             from,
             local,
@@ -139,6 +139,7 @@ pub(crate) async fn serve_connection(client: Client, connections: Arc<Connection
         }
         Box::pin(serve_http(
             channel,
+            choice,
             info,
             slot,
             connections,
@@ -156,7 +157,7 @@ async fn open_tls(
     from: SocketAddr,
     slot: &Slot,
     connections: &Connections,
-) -> Option<Channel> {
+) -> Option<(Channel, Option<RingChoice>)> {
     let tls = connections.options.tls.as_ref()?;
     let too_slow = |_| tracing::debug!(%from, "TLS handshake timed out");
     let opened = timeout_at(deadline, opening::record(stream)).await;
@@ -168,20 +169,21 @@ async fn open_tls(
     }
     // Time in the queue does not count against the client.
     let deadline = deadline + queued.elapsed();
-    let handshake = timeout_at(deadline, tls.accept(opened));
+    let handshake = timeout_at(deadline, tls.accept_with_choice(opened));
     let established = match slot.is_counted() {
         true => connections.limiter.handshakes().meter(handshake).await,
         false => handshake.await,
     };
     let refused = |error| tracing::debug!(%from, %error, "TLS handshake failed");
-    let established = established.map_err(too_slow).ok()?.map_err(refused).ok()?;
+    let (established, choice) = established.map_err(too_slow).ok()?.map_err(refused).ok()?;
     let deadline = Instant::now() + connections.options.header_time_max;
     let opened = timeout_at(deadline, opening::head(established)).await;
-    Some(Channel::Tls(Box::new(opened.ok()?.ok()?)))
+    Some((Channel::Tls(Box::new(opened.ok()?.ok()?)), choice))
 }
 
 async fn serve_http(
     channel: Channel,
+    choice: Option<RingChoice>,
     info: ConnectionInfo,
     slot: Arc<Slot>,
     connections: Arc<Connections>,
@@ -221,20 +223,13 @@ async fn serve_http(
     });
     let server = http1_server(&channel, &connections);
     let mut socket = Socket::new(channel, &mode);
-    // A browser shows its warning about a new certificate only if a reload needs a new connection.
-    let is_over = async {
-        tokio::select! {
-            () = stopped(&mut shutdown) => {}
-            () = connections.service.failover_state().certificate_changed(), if info.secure => {}
-        }
-    };
     let ended = {
         let connection = server.serve_connection(TokioIo::new(&mut socket), exchange);
         let mut connection = std::pin::pin!(connection);
         tokio::select! {
             ended = connection.as_mut() => ended,
             () = mode.preempted.notified() => return,
-            () = is_over => {
+            () = should_close(&mut shutdown, choice.as_ref()) => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
@@ -248,6 +243,19 @@ async fn serve_http(
         }
         Ok(()) => socket.linger(time_max).await,
         Err(error) => tracing::trace!(from = %info.from, %error, "connection closed early"),
+    }
+}
+
+/// Waits until the board stops, or until the client would get another certificate: a browser shows
+/// its warning about that only if a reload needs a new connection. Other connections stay open,
+/// because closing one may cut off a request that is on its way.
+async fn should_close(shutdown: &mut watch::Receiver<bool>, choice: Option<&RingChoice>) {
+    let Some(choice) = choice else {
+        return stopped(shutdown).await;
+    };
+    tokio::select! {
+        () = stopped(shutdown) => {}
+        () = choice.outdated() => {}
     }
 }
 

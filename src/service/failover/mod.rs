@@ -32,7 +32,7 @@ use roundel_proto::ssdp::link::Prefix;
 
 pub use upkeep::run;
 
-use self::setting::{Certificate, LocalCertificate, ring_host};
+use self::setting::{Automatic, Certificate, Chosen, LocalCertificate, ring_host};
 use crate::Service;
 use crate::Topic;
 use crate::setting::Setting;
@@ -157,12 +157,14 @@ impl FailoverState {
             .map(|it| it.1.clone())
     }
 
-    /// Waits until the ring's address or name has another certificate.
+    /// Waits until [`Self::certificate_for`] may return something else for some client.
     pub async fn certificate_changed(&self) {
         let versions = |it: &Program| {
             [
                 Certificate::version(it, ""),
                 LocalCertificate::version(it, ""),
+                Chosen::version(it, ""),
+                Automatic::version(it, ""),
             ]
         };
         let (mut program, first) = (self.program.clone(), versions(&self.program()));
