@@ -8,7 +8,8 @@ usage: tests/install.sh [--missing] [--image] [--long] [--log-writes]
 
 Installs what the lab needs and this machine lacks: the Debian packages of tests/packages.txt, the
 compiler for ARM, and below target/ the packages of tests/requirements.txt and tests/package-lock.json.
-Needs root on Debian. Never removes a package, and upgrades one only if a new package depends on that.
+Needs Node.js 26, and root on Debian. Never removes a package, and upgrades one only if a new package
+depends on that.
 
   --missing     install nothing, and print one line for each thing that is missing
   --image       add what building and booting the card image needs
@@ -93,9 +94,10 @@ install_pypi() {
 }
 
 install_npm() {
+    command -v npm >/dev/null || { echo "tests/install.sh: npm is missing: install Node.js 26" >&2 && exit 1; }
     mkdir -p target/library
     cp tests/package.json tests/package-lock.json target/library
-    npm ci --loglevel=error --no-audit --no-fund --ignore-scripts --prefix target/library
+    npm ci --loglevel=error --engine-strict --no-audit --no-fund --ignore-scripts --prefix target/library
     cp tests/package-lock.json target/library/installed.json
 }
 
