@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn standings_keep_their_encoding() {
-        let bytes = IN_ORDER.map(|standing| postcard::to_allocvec(&standing).unwrap());
+        let bytes = IN_ORDER.map(|standing| postcard::to_vec(&standing).unwrap());
         assert_eq!(bytes, [[0], [1], [2], [5], [3], [4]]);
         let read = |byte: u8| postcard::from_bytes::<Standing>(&[byte]).unwrap();
         assert_eq!(

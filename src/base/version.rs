@@ -125,7 +125,7 @@ mod tests {
         fn text_and_binary_forms_round_trip(stamp: u64, node: [u8; 32]) {
             let version = Version { stamp: Stamp(stamp), node: Id::from_bytes(node) };
             prop_assert_eq!(version.to_string().parse::<Version>().unwrap(), version);
-            let bytes = postcard::to_allocvec(&version).unwrap();
+            let bytes = postcard::to_vec(&version).unwrap();
             prop_assert_eq!(bytes.len(), 40);
             prop_assert_eq!(postcard::from_bytes::<Version>(&bytes).unwrap(), version);
         }

@@ -114,7 +114,7 @@ pub struct Damaged;
 /// [`Damaged`] if the frame would be too long.
 pub fn encode(value: &impl Serialize) -> Result<Vec<u8>, Damaged> {
     let mut bytes = vec![0; 4];
-    bytes = postcard::to_extend(value, bytes).map_err(|_| Damaged)?;
+    bytes = postcard::serialize_with_flavor(value, bytes).map_err(|_| Damaged)?;
     let length = bytes.len() - 4;
     if length > FRAME_BYTES_MAX {
         return Err(Damaged);

@@ -26,7 +26,7 @@ fn stretch(input: &mut Vec<u8>, at: usize, rng: &mut Rng) {
     let count = STRETCH_BYTES / part.len();
     input.splice(at..at, part.repeat(count));
     if is_binary && at > 0 && rng.random() {
-        input.splice(at - 1..at, postcard::to_allocvec(&count).unwrap());
+        input.splice(at - 1..at, postcard::to_vec(&count).unwrap());
     }
 }
 

@@ -42,10 +42,7 @@ pub fn page(rows: &Rows, disk: &Disk, after: Option<&Key>, items_max: usize) -> 
 
 pub fn merged(rows: &Rows, disk: &Disk, key: &Key, record: &Record) -> RowChange {
     let joined = merge::join(get(rows, disk, key).as_ref().unwrap_or(record), record);
-    (
-        name(key),
-        Some(postcard::to_allocvec(&joined).unwrap().into()),
-    )
+    (name(key), Some(postcard::to_vec(&joined).unwrap().into()))
 }
 
 pub fn released(rows: &Rows, disk: &Disk, key: &Key, version: Version) -> Option<RowChange> {

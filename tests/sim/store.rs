@@ -439,7 +439,7 @@ impl Store {
             return Outcome::Stored;
         }
         let value = record.value.map(|value| {
-            let bytes = postcard::to_allocvec(&value).expect("a value has a layout");
+            let bytes = postcard::to_vec(&value).expect("a value has a layout");
             let extent = Extent {
                 at: group.body.len(),
                 length: bytes.len(),
@@ -488,7 +488,7 @@ impl Store {
         if group.head.entries.is_empty() && group.head.high_water == self.high_water {
             return;
         }
-        let sized = postcard::to_allocvec(&group.head).expect("a head has a layout");
+        let sized = postcard::to_vec(&group.head).expect("a head has a layout");
         // An absolute offset takes at most five bytes more than a relative one.
         let room = HEAD_BYTES + sized.len() + 5 * group.head.entries.len();
         let body_sector = self.next_sector + room.div_ceil(SECTOR_BYTES);
@@ -497,7 +497,7 @@ impl Store {
             high_water: group.head.high_water,
             entries: group.head.entries.iter().map(|e| e.rebased(base)).collect(),
         };
-        let mut head = postcard::to_allocvec(&placed).expect("a head has a layout");
+        let mut head = postcard::to_vec(&placed).expect("a head has a layout");
         head.resize(room - HEAD_BYTES, 0);
         let lengths = (head.len() as u64) << 32 | group.body.len() as u64;
         let sum = mix_bytes(self.chain ^ (self.sequence + 1) ^ lengths, &head);

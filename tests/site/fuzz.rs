@@ -107,10 +107,7 @@ fn message_inputs() -> Inputs {
         ("comparison", comparison.encode().into()),
         ("chunk", Chunk { description, bytes }.encode().into()),
         ("invitation", invitation.to_text().into()),
-        (
-            "invitation_fields",
-            postcard::to_allocvec(&invitation).unwrap(),
-        ),
+        ("invitation_fields", postcard::to_vec(&invitation).unwrap()),
         ("address", b"[2001:db8::1]:38480".into()),
     ];
     messages().into_iter().chain(others).collect()

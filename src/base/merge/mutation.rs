@@ -72,8 +72,7 @@ impl Mutation {
             Mutation::SetFields(fields) => fields.iter().map(|it| it.0.len() + it.1.len()).sum(),
             Mutation::Replace { json, .. } => json.len(),
             Mutation::Join(state) => {
-                let size = postcard::ser_flavors::Size::default();
-                postcard::serialize_with_flavor(state, size).expect("vectors have known lengths")
+                postcard::serialized_size(state).expect("vectors have known lengths")
             }
             Mutation::Assign { value, .. } => value.as_ref().map_or(0, |it| it.bytes().len()),
         }

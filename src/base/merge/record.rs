@@ -16,7 +16,7 @@ impl Merged {
 
     /// Encodes the state. Returns `None` if it has no lane.
     pub fn to_record(&self) -> Option<Record> {
-        let encoded = postcard::to_allocvec(self).expect("vectors have known lengths");
+        let encoded = postcard::to_vec(self).expect("vectors have known lengths");
         Some(Record {
             version: version_of(self, &encoded)?,
             value: Some(Value::Binary(encoded.into())),

@@ -159,9 +159,9 @@ impl Head {
         let bytes = match self {
             Head::Object(object, None) => return object.to_value(),
             Head::Object(object, Some(tag)) => {
-                postcard::to_extend(tag, object.to_value().bytes().to_vec())
+                postcard::serialize_with_flavor(tag, object.to_value().bytes().to_vec())
             }
-            Head::Lookup(at) => postcard::to_extend(at, vec![LOOKUP_LAYOUT]),
+            Head::Lookup(at) => postcard::serialize_with_flavor(at, vec![LOOKUP_LAYOUT]),
         };
         Value::Binary(bytes.expect("a record can be serialized").into())
     }

@@ -16,7 +16,8 @@ pub(crate) const LAYOUT: u8 = 1;
 pub trait Stored: Serialize + DeserializeOwned {
     /// Encodes the record.
     fn to_value(&self) -> Value {
-        let bytes = postcard::to_extend(self, vec![LAYOUT]).expect("a record can be serialized");
+        let bytes = postcard::serialize_with_flavor(self, vec![LAYOUT])
+            .expect("a record can be serialized");
         Value::Binary(bytes.into())
     }
 

@@ -135,7 +135,7 @@ impl Board {
 
     fn store_revocation(&mut self, signer: Option<Id>) {
         self.exclusions.revoked_by = signer;
-        let value = signer.and_then(|signer| postcard::to_allocvec(&(self.cx.me, signer)).ok());
+        let value = signer.and_then(|signer| postcard::to_vec(&(self.cx.me, signer)).ok());
         let (name, value) = (META_LOCKED_OUT, value.map(Bytes::from));
         let batch = Batch {
             changes: vec![Change::Meta { name, value }],

@@ -193,7 +193,7 @@ impl Board {
     }
 
     fn store_identity(&mut self, mut changes: Vec<Change>, clone: Option<Box<SocketAddr>>) {
-        let record = postcard::to_allocvec(&self.identity.record).ok();
+        let record = postcard::to_vec(&self.identity.record).ok();
         changes.push(Change::Meta {
             name: META_IDENTITY,
             value: record.map(Bytes::from),

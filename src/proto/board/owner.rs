@@ -122,7 +122,7 @@ impl Board {
         }
         session.credential = Some(credential.clone());
         let plain = zeroize::Zeroizing::new(
-            postcard::to_allocvec(credential).expect("postcard can encode every credential"),
+            postcard::to_vec(credential).expect("postcard can encode every credential"),
         );
         let Some((number, sealed)) = session.seal(self.keys.secret(), &plain) else {
             return self.cx.counters.count("shares_refused");

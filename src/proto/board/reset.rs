@@ -171,7 +171,7 @@ impl Board {
 }
 
 fn record(former: Option<&FormerRing>) -> Change {
-    let value = former.and_then(|it| postcard::to_allocvec(it).ok());
+    let value = former.and_then(|it| postcard::to_vec(it).ok());
     Change::Meta {
         name: META_FORMER_RING,
         value: value.map(Bytes::from),

@@ -100,7 +100,7 @@ impl Keys {
         // Earlier releases ignore the bytes after the parts that they know.
         let mut theirs = (&offer, self.lineage.for_offer(key), weight);
         theirs.1.known.take_if(|_| self.awaits_members());
-        Zeroizing::new(postcard::to_allocvec(&theirs).expect("postcard can encode every offer"))
+        Zeroizing::new(postcard::to_vec(&theirs).expect("postcard can encode every offer"))
     }
 
     /// Handles another board's offer. Returns `None` if it is malformed.

@@ -38,7 +38,7 @@ impl Floor {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let bytes = postcard::to_allocvec(self);
+        let bytes = postcard::to_vec(self);
         bytes.expect("postcard can encode numbers").into()
     }
 

@@ -321,7 +321,7 @@ impl Definitions {
     pub fn to_bytes(&self) -> Bytes {
         let entries = self.entries.clone().into_iter();
         let entries: Vec<Entry> = entries.map(entry_of).collect();
-        let bytes = postcard::to_allocvec(&(LAYOUT, entries));
+        let bytes = postcard::to_vec(&(LAYOUT, entries));
         bytes.expect("postcard can encode every entry").into()
     }
 
@@ -429,7 +429,7 @@ fn decode_slot(wire_slot: &WireSlot) -> Option<Slot> {
 }
 
 fn encode_body(definition: &Definition) -> Result<Bytes, CallError> {
-    let mut body = postcard::to_allocvec(definition).expect("postcard can encode every definition");
+    let mut body = postcard::to_vec(definition).expect("postcard can encode every definition");
     if new_feature(definition).is_some() {
         body.push(compatibility::TAG_BYTE);
     }

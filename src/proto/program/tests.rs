@@ -143,7 +143,7 @@ fn every_page_fits_a_message_and_nothing_is_lost() {
         })
         .collect();
     let pages = pages(entries.clone());
-    let bytes = |page: &Vec<Entry>| postcard::to_allocvec(page).unwrap().len();
+    let bytes = |page: &Vec<Entry>| postcard::to_vec(page).unwrap().len();
     assert!(pages.iter().all(|page| bytes(page) <= PAGE_BYTES_MAX));
     assert_eq!(pages.concat(), entries);
 }

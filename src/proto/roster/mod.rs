@@ -232,7 +232,7 @@ impl Roster {
 
     /// Encodes the roster for storage.
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_allocvec(&Stored {
+        postcard::to_vec(&Stored {
             layout: LAYOUT,
             state: self.state(),
         })

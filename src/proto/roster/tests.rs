@@ -29,7 +29,7 @@ fn layout_v1_is_read() {
         generation: 2,
         standing: Standing::Member,
     };
-    let mut bytes = postcard::to_allocvec(&StoredV1 {
+    let mut bytes = postcard::to_vec(&StoredV1 {
         layout: LAYOUT_V1,
         cluster: cluster(),
         entries: vec![entry.clone()],

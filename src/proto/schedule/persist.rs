@@ -47,7 +47,7 @@ impl Scheduler {
             wall_ms: it.countdown.wall_ms,
         });
         let stored: Vec<StoredTimer> = stored.collect();
-        let bytes = postcard::to_allocvec(&(LAYOUT, stored));
+        let bytes = postcard::to_vec(&(LAYOUT, stored));
         let mut bytes = bytes.expect("postcard can encode every stored timer");
         bytes.extend(self.delays.bytes());
         bytes.into()

@@ -124,7 +124,7 @@ fn parse_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 pub(super) fn encode_block(key: &[u8], value: &[u8]) -> Vec<u8> {
     let (sequence, restart_interval) = (0_u64, 1_u8);
     let fields = (DATA, sequence, key, value, END_OF_ENTRIES, restart_interval);
-    let mut body = postcard::to_allocvec(&fields).expect("bytes and numbers can be serialized");
+    let mut body = postcard::to_vec(&fields).expect("bytes and numbers can be serialized");
     body.extend([0; TRAILER_BYTES - 1]);
     let length = (body.len() as u32).to_le_bytes();
     let header = [&MAGIC[..], &[DATA], &checksum(&body), &length, &length].concat();

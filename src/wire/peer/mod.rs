@@ -475,30 +475,7 @@ fn frame_buffer() -> Vec<u8> {
 
 /// Serializes a payload into a new [`frame_buffer`].
 fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    let payload = Payload(frame_buffer());
-    postcard::serialize_with_flavor(value, payload).map_err(|_| EncodeError::Layout)
-}
-
-/// An encoding buffer that copies a value at once. `postcard::to_extend` copies byte by byte unless
-/// it is fully optimised.
-struct Payload(Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Payload {
-    type Output = Vec<u8>;
-
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
-        Ok(self.0)
-    }
+    postcard::serialize_with_flavor(value, frame_buffer()).map_err(|_| EncodeError::Layout)
 }
 
 // Released names, kept for programs that use them.

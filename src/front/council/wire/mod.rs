@@ -194,7 +194,7 @@ impl Message {
 
 /// Encodes a value in postcard.
 pub fn encode(value: &impl Serialize) -> Bytes {
-    let bytes = postcard::to_allocvec(value);
+    let bytes = postcard::to_vec(value);
     bytes.expect("postcard can encode every message").into()
 }
 

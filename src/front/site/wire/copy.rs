@@ -130,7 +130,7 @@ impl Head {
     pub fn digest<'a>(heads: impl IntoIterator<Item = &'a Head>) -> Id {
         heads.into_iter().fold(Id::of(&[]), |digest, head| {
             let fields = (digest, &head.key, head.size, &head.etag);
-            Id::of(&postcard::to_allocvec(&fields).expect("postcard can encode a head"))
+            Id::of(&postcard::to_vec(&fields).expect("postcard can encode a head"))
         })
     }
 
@@ -138,7 +138,7 @@ impl Head {
     #[doc(hidden)]
     pub fn dated_digest<'a>(heads: impl IntoIterator<Item = &'a Head>) -> Id {
         heads.into_iter().fold(Id::of(&[]), |digest, head| {
-            Id::of(&postcard::to_allocvec(&(digest, head)).expect("postcard can encode a head"))
+            Id::of(&postcard::to_vec(&(digest, head)).expect("postcard can encode a head"))
         })
     }
 
@@ -168,7 +168,7 @@ pub struct Comparison {
 impl Comparison {
     /// Encodes the response.
     pub fn encode(&self) -> Bytes {
-        let bytes = postcard::to_allocvec(self);
+        let bytes = postcard::to_vec(self);
         bytes.expect("postcard can encode a comparison").into()
     }
 
@@ -276,7 +276,7 @@ pub struct Chunk {
 impl Chunk {
     /// Encodes the response: the description in postcard, then the content.
     pub fn encode(&self) -> Bytes {
-        let bytes = postcard::to_allocvec(&self.description);
+        let bytes = postcard::to_vec(&self.description);
         let mut bytes = bytes.expect("postcard can encode a description");
         bytes.extend_from_slice(&self.bytes);
         bytes.into()

@@ -117,7 +117,7 @@ pub enum InvitationError {
 impl Invitation {
     /// Returns the text form.
     pub fn to_text(&self) -> String {
-        let mut bytes = postcard::to_allocvec(self).expect("postcard can encode an invitation");
+        let mut bytes = postcard::to_vec(self).expect("postcard can encode an invitation");
         let checksum = Id::of(&bytes);
         bytes.extend_from_slice(&checksum.as_bytes()[..CHECKSUM_BYTES]);
         format!("{SCHEME}1:{}", URL_SAFE_NO_PAD.encode(bytes))

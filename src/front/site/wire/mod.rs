@@ -422,7 +422,7 @@ pub fn reason(error: &impl ToString) -> String {
 }
 
 fn encode(kind: u8, payload: &impl Serialize) -> Bytes {
-    let buffer = postcard::to_extend(payload, vec![0; HEADER_BYTES]);
+    let buffer = postcard::serialize_with_flavor(payload, vec![0; HEADER_BYTES]);
     frame::finish(kind, buffer.expect("postcard can encode every message"))
 }
 

@@ -41,7 +41,7 @@ pub(in crate::board) struct PartitionRecord {
 impl Context {
     /// Encodes the partition record, which is stored after the roster.
     pub(in crate::board) fn partition_bytes(&self) -> Vec<u8> {
-        postcard::to_allocvec(&self.partition).expect("ids and a number have known lengths")
+        postcard::to_vec(&self.partition).expect("ids and a number have known lengths")
     }
 
     /// Returns whether this board was removed and is rejoining.

@@ -39,7 +39,7 @@ impl Awaited {
 
     /// Returns the change that stores the list.
     pub(super) fn change(&self) -> Change {
-        let bytes = postcard::to_allocvec(&self.waits).expect("ids and numbers can be serialized");
+        let bytes = postcard::to_vec(&self.waits).expect("ids and numbers can be serialized");
         Change::Meta {
             name: META_AWAITED,
             value: Some(bytes.into()),

@@ -329,7 +329,7 @@ impl Audit {
     }
 
     fn save(&self, cx: &mut Context) {
-        let bytes = postcard::to_allocvec(&self.lost).expect("the list can be serialized");
+        let bytes = postcard::to_vec(&self.lost).expect("the list can be serialized");
         let batch = Batch {
             changes: vec![Change::Meta {
                 name: META_LOST_FILES,

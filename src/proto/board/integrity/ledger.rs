@@ -163,7 +163,7 @@ impl Integrity {
     /// Stores the ledger, if it has changed, before any batch that is queued later.
     pub(super) fn save(&mut self, cx: &mut Context) {
         self.saved.retry.due = None;
-        let bytes = postcard::to_allocvec(&self.ledger).expect("the ledger can be serialized");
+        let bytes = postcard::to_vec(&self.ledger).expect("the ledger can be serialized");
         if bytes == self.saved.bytes || cx.is_diskless() {
             self.saved.retry = Backoff::default();
             return;

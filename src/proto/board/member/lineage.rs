@@ -103,7 +103,7 @@ impl Lineage {
     fn save(&self, cx: &mut Context, reached: Option<Checkpoint>) {
         let (name, value) = (
             META_LINEAGE,
-            postcard::to_allocvec(&self.stored).ok().map(Bytes::from),
+            postcard::to_vec(&self.stored).ok().map(Bytes::from),
         );
         let batch = Batch {
             changes: vec![Change::Meta { name, value }],

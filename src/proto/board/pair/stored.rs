@@ -74,7 +74,7 @@ impl Stored {
     }
 
     fn store(&mut self, cx: &mut Context) {
-        let value = self.mandate.and_then(|it| postcard::to_allocvec(&it).ok());
+        let value = self.mandate.and_then(|it| postcard::to_vec(&it).ok());
         let (name, value) = (META_MANDATE, value.map(Bytes::from));
         let batch = Batch {
             changes: vec![Change::Meta { name, value }, cx.written_meta()],

@@ -83,7 +83,7 @@ impl SnapshotTransfer {
         if payload_bytes(&message) < CHUNKING_BYTES_MIN {
             return Body::Consensus(Box::new(message));
         }
-        let bytes = postcard::to_allocvec(&message).expect("a message can be serialized");
+        let bytes = postcard::to_vec(&message).expect("a message can be serialized");
         let outgoing = Outgoing {
             number: cx.out.next_id(),
             bytes: bytes.into(),

@@ -289,7 +289,7 @@ impl StrayPuts {
         let stamp = cx.clock.high_water();
         let watermark = Watermark { ring, stamp };
         self.watermark = Some(watermark);
-        let bytes = postcard::to_allocvec(&watermark).expect("a watermark can be serialized");
+        let bytes = postcard::to_vec(&watermark).expect("a watermark can be serialized");
         let batch = Batch {
             changes: vec![Change::Meta {
                 name: META_RECONCILED,

@@ -23,7 +23,7 @@ pub struct Damaged;
 
 /// Encodes a row or its name. This cannot fail, since only our own types are encoded.
 fn encode(value: &impl Serialize) -> Bytes {
-    postcard::to_allocvec(value)
+    postcard::to_vec(value)
         .map(Bytes::from)
         .expect("a row can be serialized")
 }

@@ -61,7 +61,7 @@ impl Client {
     }
 
     fn apply(&mut self, call: &Call) {
-        let entry = postcard::to_allocvec(call).expect("a call");
+        let entry = postcard::to_vec(call).expect("a call");
         let revision = Revision(self.state.revision().0 + 1);
         self.state.apply(revision, &entry).expect("it is readable");
         self.state.check_invariants();
@@ -213,7 +213,7 @@ fn full_state_refuses_puts_and_accepts_removes() {
 fn entry_of_a_later_release_is_not_skipped() {
     let mut state = State::new(Revision(4));
     let call = Client::new().call(Request::End(Vec::new()));
-    let mut longer = postcard::to_allocvec(&call).expect("a call");
+    let mut longer = postcard::to_vec(&call).expect("a call");
     longer.push(1);
     for entry in [&[9; 80], &longer[..]] {
         assert_eq!(state.apply(Revision(5), entry), Err(Unreadable));

@@ -153,7 +153,7 @@ impl Scheduler {
             states: entries.map(|(name, it)| it.state(now.time, name)).collect(),
         };
         delays.store = Store {
-            bytes: postcard::to_allocvec(&snapshot).expect("postcard can encode every snapshot"),
+            bytes: postcard::to_vec(&snapshot).expect("postcard can encode every snapshot"),
             next: now.time + WRITE_TIME,
         };
         for pending in delays

@@ -23,9 +23,9 @@ fn variant(message: &Message) -> (u8, u8) {
         Message::Strong(message) => (22, strong_variant(&message.body)),
         Message::Program(message) => (23, program_variant(&message.body)),
         Message::Privacy { .. } => (24, 0),
-        Message::File(message) => (25, postcard::to_allocvec(message).unwrap()[0]),
-        Message::Integrity(message) => (26, postcard::to_allocvec(message).unwrap()[0]),
-        Message::Block(message) => (27, postcard::to_allocvec(message).unwrap()[0]),
+        Message::File(message) => (25, postcard::to_vec(message).unwrap()[0]),
+        Message::Integrity(message) => (26, postcard::to_vec(message).unwrap()[0]),
+        Message::Block(message) => (27, postcard::to_vec(message).unwrap()[0]),
         Message::Hello(_) => (0, 0),
         Message::HelloAck { .. } => (1, 0),
         Message::Rekey { .. } => (17, 0),
@@ -321,7 +321,7 @@ fn overlong_software_version_is_refused() {
         version: "1".repeat(length),
     };
     let read = |length| {
-        let bytes = postcard::to_allocvec(&contact(length)).unwrap();
+        let bytes = postcard::to_vec(&contact(length)).unwrap();
         postcard::from_bytes::<Contact>(&bytes).is_ok()
     };
     assert!(read(limit::VERSION_BYTES_MAX));

@@ -45,15 +45,14 @@ impl LargeReplies {
         revision: Revision,
         result: EtcdResult,
     ) -> Option<ClientReply> {
-        let size = postcard::ser_flavors::Size::default();
-        let length: usize = postcard::serialize_with_flavor(&result, size).ok()?;
+        let length = postcard::serialized_size(&result).ok()?;
         if length <= CHUNK_BYTES {
             return Some(ClientReply::Etcd(revision, Ok(result)));
         }
         if !self.has_room() {
             return None;
         }
-        let bytes = postcard::to_extend(&result, Vec::with_capacity(length)).ok()?;
+        let bytes = postcard::serialize_with_flavor(&result, Vec::with_capacity(length)).ok()?;
         let reply = LargeReply {
             number: id.number,
             revision,

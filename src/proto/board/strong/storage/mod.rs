@@ -212,7 +212,7 @@ impl Storage {
 
     fn meta_change(&self) -> Change {
         let mut bytes = vec![LAYOUT_VERSION];
-        bytes.extend(postcard::to_allocvec(&self.meta).expect("metadata can be serialized"));
+        bytes.extend(postcard::to_vec(&self.meta).expect("metadata can be serialized"));
         Change::Meta {
             name: META_VOTE,
             value: Some(bytes.into()),
@@ -220,7 +220,7 @@ impl Storage {
     }
 
     fn header_change(&self) -> Change {
-        let bytes = postcard::to_allocvec(&self.header).expect("a header can be serialized");
+        let bytes = postcard::to_vec(&self.header).expect("a header can be serialized");
         Change::Row {
             name: Bytes::from_static(&[HEADER_ROW]),
             value: Some(bytes.into()),
@@ -305,7 +305,7 @@ struct RowWriter {
 impl RowWriter {
     fn close_segment(&mut self) {
         if let Some((first, segment)) = self.open.take() {
-            let value = postcard::to_allocvec(&segment).expect("a segment can be serialized");
+            let value = postcard::to_vec(&segment).expect("a segment can be serialized");
             self.changes.push(Change::Row {
                 name: segment_name(first),
                 value: Some(value.into()),

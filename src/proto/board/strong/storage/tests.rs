@@ -260,7 +260,7 @@ fn random_write(number: u64, rng: &mut Rng) -> Bytes {
             ..Transaction::default()
         }),
     };
-    postcard::to_allocvec(&call).unwrap().into()
+    postcard::to_vec(&call).unwrap().into()
 }
 
 #[test]

@@ -124,7 +124,7 @@ impl Voter {
 
     /// Appends a request to the log. Returns its index, or `None` if this board is not the leader.
     pub(in crate::board) fn propose(&mut self, call: &Call) -> Option<u64> {
-        let bytes = postcard::to_allocvec(call).expect("a call can be serialized");
+        let bytes = postcard::to_vec(call).expect("a call can be serialized");
         self.group.propose(bytes.into())
     }
 
@@ -153,7 +153,7 @@ impl Voter {
 
     /// Sends all keys to a follower that needs entries which were compacted.
     pub(in crate::board) fn send_snapshot(&mut self, to: Id) {
-        let bytes = postcard::to_allocvec(&self.state.rows()).expect("rows can be serialized");
+        let bytes = postcard::to_vec(&self.state.rows()).expect("rows can be serialized");
         self.group.install(to, bytes.into());
     }
 

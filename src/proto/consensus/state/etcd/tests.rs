@@ -107,7 +107,7 @@ fn versions_count_from_the_raise_and_earlier_rows_keep_the_released_layout() {
     let second = state.revision();
     let released = (Value::Binary(Bytes::new()), second, None::<Revision>);
     let rows: Vec<Bytes> = state.rows().into_iter().map(|(_, row)| row).collect();
-    assert_eq!(rows, [postcard::to_allocvec(&released).unwrap()]);
+    assert_eq!(rows, [postcard::to_vec(&released).unwrap()]);
 
     run(&mut state, Request::Raise);
     own_put(&mut state, key("a"), LeaseBinding::Free);
@@ -292,7 +292,7 @@ fn own_keys_and_their_leases_are_invisible() {
 #[test]
 fn deeply_nested_entry_is_refused_without_recursion() {
     // Each level is a transaction without comparisons whose only step is the next level.
-    let mut entry = postcard::to_allocvec(&200_000u32).unwrap();
+    let mut entry = postcard::to_vec(&200_000u32).unwrap();
     entry.extend([3, 0, 1, 0].repeat(200_000));
     assert!(postcard::from_bytes::<Txn>(&entry).is_err());
     let shallow = [2, 3, 0, 1, 0, 3, 0, 0, 0];
