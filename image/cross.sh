@@ -49,7 +49,7 @@ lacks_compiler() {
         ! dpkg -s rust-web-src >/dev/null 2>&1
 }
 # What compiles and links is a part of what comes out: other versions make another binary.
-tools="cargo-zigbuild==0.24.1 ziglang==0.17.1 libclang==18.1.1"
+tools="cargo-zigbuild==0.25.1 ziglang==0.17.1 libclang==18.1.1"
 venv=$PWD/target/cross/venv
 lacks_tools() {
     [ "$(cat "$venv/tools" 2>/dev/null)" != "$tools" ]
@@ -111,19 +111,20 @@ done
 # One time for every commit: C sources are built anew when it changes, and all that links them.
 export SOURCE_DATE_EPOCH=1
 
+# Debian's compiler is older than the rust-version of Cargo.toml (docs/developing/contributing.md).
+options="--locked --ignore-rust-version --target $triple --profile board"
 if [ "${2:-}" = --check ]; then
     # Build scripts still compile their C sources.
     export CFLAGS=-O0 CARGO_TARGET_DIR="$PWD/target/cross/check"
     export ZIG="$CARGO_ZIGBUILD_ZIG_PATH" CARGO_ZIGBUILD_ZIG_PATH="$PWD/image/lib/zig_check.sh"
-    cargo-zigbuild check --locked --bin roundel --target "$triple" --profile board
+    cargo-zigbuild check $options --bin roundel
 elif [ -n "$tests" ]; then
     # Tests unwind; and they are not flashed, so what takes longest is left out.
     export CARGO_PROFILE_BOARD_LTO=off CARGO_PROFILE_BOARD_CODEGEN_UNITS=16
     export CARGO_PROFILE_BOARD_PANIC=unwind CARGO_TARGET_DIR="$PWD/target/cross/test"
     export CARGO_UNSTABLE_BUILD_STD=std,panic_unwind,test RUSTFLAGS="$RUSTFLAGS -C force-unwind-tables=yes"
     unset CARGO_UNSTABLE_BUILD_STD_FEATURES CFLAGS
-    cargo-zigbuild test --locked --workspace --lib --test scenario --no-run \
-        --target "$triple" --profile board \
+    cargo-zigbuild test $options --workspace --lib --test scenario --no-run \
         --message-format json-render-diagnostics |
         sed -n 's/.*"executable":"\([^"]*\)".*/\1/p'
 else
@@ -147,6 +148,6 @@ else
     set -- -- -C llvm-args=-inline-cold-callsite-threshold=0 -C llvm-args=-inlinecold-threshold=0
     # zig links to a fixed address, so x86-64 can use its shorter instructions with absolute addresses.
     [ "${triple%%-*}" != x86_64 ] || set -- "$@" -C relocation-model=static
-    cargo-zigbuild rustc --locked --bin roundel --target "$triple" --profile board "$@" >&2
+    cargo-zigbuild rustc $options --bin roundel "$@" >&2
     echo "${CARGO_TARGET_DIR#"$PWD/"}/$triple/board/roundel"
 fi

@@ -207,3 +207,7 @@
 mod export;
 
 pub use export::*;
+
+// Only the bench uses these. They cannot be dev-dependencies, because those cannot be optional.
+#[cfg(feature = "bench")]
+use {scrypt as _, tonic_prost as _};

@@ -28,30 +28,20 @@ jobs:
       - name: Make room for the builds
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /opt/hostedtoolcache
 
+      # Debian 12's own Node.js is too old.
+      - name: Fetch Node.js
+        run: docker run --rm --volume node:/copy node:26-bookworm-slim cp -a /usr/local/. /copy
+
       # The tests install Debian 12's packages, and create namespaces and loop devices.
       - name: Test
         env:
           TARGETS: ${{ inputs.targets }}
         run: |
           docker run --rm --init --privileged --volume /dev:/dev --volume "$PWD:/src" \
-            --workdir /src --env DEBIAN_FRONTEND=noninteractive --env TARGETS \
-            rust:1.95-bookworm sh -euc '
+            --volume node:/opt/node --workdir /src --env DEBIAN_FRONTEND=noninteractive --env TARGETS \
+            rust:1.100-bookworm sh -euc '
+              export PATH=/opt/node/bin:$PATH
               rustup component add clippy rustfmt
               git config --global --add safe.directory /src
               .ci/run $TARGETS
             '
-
-  oldest-rust:
-    if: ${{ !inputs.targets }}
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-
-      - name: Compile with the rust-version of Cargo.toml
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          cargo "+$version" build --locked

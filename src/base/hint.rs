@@ -49,7 +49,7 @@ impl FromStr for HintMac {
             return Err(HintMacError);
         }
         let mut bytes = [0; 16];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
             let digit = |at: usize| char::from(pair[at]).to_digit(16).ok_or(HintMacError);
             *byte = (digit(0)? * 16 + digit(1)?) as u8;
         }

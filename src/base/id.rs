@@ -64,7 +64,7 @@ impl Id {
     /// separately would dominate their time.
     fn digits<'b>(&self, buffer: &'b mut [u8; 2 * Id::BYTES]) -> &'b str {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        for (pair, byte) in buffer.chunks_exact_mut(2).zip(self.0) {
+        for (pair, byte) in buffer.as_chunks_mut::<2>().0.iter_mut().zip(self.0) {
             pair[0] = DIGITS[usize::from(byte >> 4)];
             pair[1] = DIGITS[usize::from(byte & 15)];
         }
@@ -204,8 +204,8 @@ impl FromStr for Id {
             return Err(refused());
         }
         let mut bytes = [0; Id::BYTES];
-        for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-            let (high, low) = (value_of(pair[0]), value_of(pair[1]));
+        for (byte, &[high, low]) in bytes.iter_mut().zip(text.as_bytes().as_chunks().0) {
+            let (high, low) = (value_of(high), value_of(low));
             *byte = high << 4 | low;
             if high == NO_DIGIT || low == NO_DIGIT {
                 return Err(refused());

@@ -197,7 +197,7 @@ impl fmt::Display for Key {
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mark = if self.is_own { "own " } else { "" };
-        write!(f, "{mark}{:?}", &self.text)
+        write!(f, "{mark}{:?}", self.text)
     }
 }
 

@@ -68,9 +68,9 @@ impl Backlog {
     fn note_written(&self, length: usize) {
         self.bytes.fetch_sub(length, Ordering::Relaxed);
         let less = |bytes: usize| (bytes > 0).then(|| bytes.saturating_sub(length));
-        let before =
-            self.bytes_before_block
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let before = self
+            .bytes_before_block
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, less);
         if before.is_ok_and(|bytes| bytes <= length) {
             self.written.notify_one();
         }

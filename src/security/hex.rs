@@ -20,7 +20,7 @@ const DIGITS: &[u8; 16] = b"0123456789abcdef";
 /// Encodes bytes as two digits each.
 pub fn encode(bytes: &[u8]) -> String {
     let mut digits = vec![0; 2 * bytes.len()];
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
+    for (pair, byte) in digits.as_chunks_mut::<2>().0.iter_mut().zip(bytes) {
         pair[0] = DIGITS[usize::from(byte >> 4)];
         pair[1] = DIGITS[usize::from(byte & 15)];
     }
@@ -35,7 +35,7 @@ pub fn decode<const N: usize>(text: &str) -> Option<[u8; N]> {
     }
     let mut bytes = [0; N];
     let mut wrong = 0;
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
         let high = VALUES[usize::from(pair[0])];
         let low = VALUES[usize::from(pair[1])];
         wrong |= (high | low) & 0xf0;

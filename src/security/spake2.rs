@@ -35,7 +35,7 @@ pub const SHARE_BYTES: usize = 32;
 pub const RANDOM_BYTES: usize = 64;
 /// The byte that the library puts before a share to identify its side. It is not transmitted,
 /// because the role implies it.
-const SIDE_PREFIXES: [u8; 2] = [b'A', b'B'];
+const SIDE_PREFIXES: [u8; 2] = *b"AB";
 
 /// A board's side in the exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

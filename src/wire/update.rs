@@ -315,8 +315,8 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
         return None;
     }
     let digit = |byte: u8| char::from(byte).to_digit(16);
-    let pair = |pair: &[u8]| Some((digit(pair[0])? << 4 | digit(pair[1])?) as u8);
-    text.as_bytes().chunks_exact(2).map(pair).collect()
+    let pair = |&[high, low]: &[u8; 2]| Some((digit(high)? << 4 | digit(low)?) as u8);
+    text.as_bytes().as_chunks().0.iter().map(pair).collect()
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub fn token(bytes: &[u8]) {
     }
     let (mark, body) = genuine.split_at(genuine.len() - 76);
     let mut changed = URL_SAFE_NO_PAD.decode(body).expect("our own token");
-    for change in bytes.chunks_exact(3) {
+    for change in bytes.as_chunks::<3>().0 {
         let offset = usize::from(change[0]) % changed.len();
         match change[1] % 2 {
             0 => changed[offset] = change[2],

@@ -36,7 +36,7 @@ struct Command {
 }
 
 impl Command {
-    fn read(bytes: &[u8]) -> Self {
+    fn read(bytes: &[u8; COMMAND_BYTES]) -> Self {
         Command {
             action: bytes[0],
             index: bytes[1],
@@ -157,7 +157,11 @@ pub fn session(input: &[u8]) {
     let Some((mode, rest)) = input.split_first() else {
         return;
     };
-    let commands = rest.chunks_exact(COMMAND_BYTES).take(COMMANDS_MAX);
+    let commands = rest
+        .as_chunks::<COMMAND_BYTES>()
+        .0
+        .iter()
+        .take(COMMANDS_MAX);
     let commands: Vec<Command> = commands.map(Command::read).collect();
     match mode % 3 {
         0 => hellos(mode / 3, &commands),

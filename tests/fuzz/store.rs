@@ -118,7 +118,7 @@ pub fn recover(input: &[u8]) {
         fs::copy(&file, to).expect("there is room");
     }
     let all = files(copy.path());
-    for bytes in input.chunks_exact(CHANGE_BYTES).take(CHANGES_MAX) {
+    for bytes in input.as_chunks::<CHANGE_BYTES>().0.iter().take(CHANGES_MAX) {
         corrupt(&all[usize::from(bytes[0]) % all.len()], bytes);
     }
     let (store, mut replies) = open(copy.path());

@@ -192,7 +192,7 @@ impl World {
                 let want = (1..count).take(self.r).map(|k| ids[(at + k) % count]);
                 let before = ids[(at + count - 1) % count];
                 board.successors().iter().copied().eq(want)
-                    && board.predecessor() == Some(before).filter(|_| count > 1)
+                    && board.predecessor() == (count > 1).then_some(before)
             })
     }
 

@@ -313,10 +313,9 @@ fn revoked_board_is_removed_at_once_and_cannot_rejoin() {
         matches!(refused, Err(CallError::Rejected(_))),
         "{refused:?}"
     );
-    for index in 0..3 {
+    for node in &world.nodes[..3] {
         assert!(
-            world.nodes[index]
-                .storage
+            node.storage
                 .keyring
                 .as_ref()
                 .unwrap()

@@ -64,8 +64,8 @@ fn legacy_values_over_the_limit_stay_readable_and_are_reported() {
     let record = world.nodes[0].storage.items[&key("plain")].clone();
     (0..3).for_each(|board| world.kill(board));
     let names: Vec<_> = (10..28).map(|number| format!("strong/{number}")).collect();
-    for board in 0..3 {
-        let items = &mut world.nodes[board].storage.items;
+    for node in &mut world.nodes[..3] {
+        let items = &mut node.storage.items;
         items.extend(names.iter().map(|name| (key(name), record.clone())));
     }
     (0..3).for_each(|board| world.start(board));

@@ -200,8 +200,8 @@ fn only_an_older_board_with_data_is_marked_among_the_waiting_ones() {
     let mut world = World::new(4);
     world.key = None;
     world.partition(&[&[0], &[1], &[2], &[3]]);
-    for at in 1..4 {
-        (world.nodes[at].pairs, world.nodes[at].lacks_reports) = (false, at < 3);
+    for (at, node) in (1..).zip(&mut world.nodes[1..4]) {
+        (node.pairs, node.lacks_reports) = (false, at < 3);
     }
     world.start_all();
     world.run_for(SECOND * 4);

@@ -55,8 +55,8 @@ fn setting_is_stored_on_every_online_board_before_the_reply() {
     world.kill(3);
     world.run_for(SECOND * 30);
     assert_eq!(set_private(&mut world, 1, true), 1);
-    for at in 0..3 {
-        let stored = world.nodes[at].storage.keyring.as_ref().unwrap();
+    for (at, node) in world.nodes[..3].iter().enumerate() {
+        let stored = node.storage.keyring.as_ref().unwrap();
         assert!(stored.privacy.is_on, "board {at}");
     }
     world.start(3);

@@ -115,7 +115,8 @@ impl<'a> Cursor<'a> {
             }
             self.skip_whitespace();
             let start = self.at;
-            call.bare = Some(self.value()?).filter(|_| values.is_empty());
+            let value = self.value()?;
+            call.bare = values.is_empty().then_some(value);
             values.push(self.text[start..self.at].trim());
         }
         self.close()?;

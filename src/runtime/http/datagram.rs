@@ -243,8 +243,8 @@ fn outgoing(service: &Service, answer: Answer, limits: &ResponseLimits) -> Outgo
             let location = format!("http://{}{}", limits.local, limits.path);
             let mut larger = service.too_large(&body, content_type, location);
             larger.seal = seal;
-            Some(emit(larger, limits.is_head))
-                .filter(|_| status < 400)
+            (status < 400)
+                .then(|| emit(larger, limits.is_head))
                 .filter(fits)
         })
         .or_else(|| {

@@ -467,7 +467,7 @@ impl QueueUsage {
         let take = |taken: &AtomicUsize, more: usize, max: usize| {
             let free = |taken: usize| (taken + more <= max).then_some(taken + more);
             let (set, fetch) = (Ordering::AcqRel, Ordering::Acquire);
-            taken.fetch_update(set, fetch, free).is_ok()
+            taken.try_update(set, fetch, free).is_ok()
         };
         let is_free = take(&self.requests, 1, limit::STORE_QUEUE_MAX);
         if is_free && !take(&self.bytes, bytes, limit::STORE_QUEUE_BYTES_MAX) {

@@ -326,7 +326,7 @@ pub fn bounds(prefix: &str) -> [Option<String>; 2] {
         while key.len() > KEY_BYTES_MAX {
             key.pop();
         }
-        Some(key).filter(|_| !prefix.is_empty())
+        (!prefix.is_empty()).then_some(key)
     })
 }
 

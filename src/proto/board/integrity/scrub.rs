@@ -100,8 +100,7 @@ impl Scrub {
         if !std::mem::replace(&mut position.is_continuous, true) {
             position.begin_pass();
             // The repair has the disk first.
-            self.not_before =
-                Some(cx.now.time + Duration::from_secs(5)).filter(|_| !position.is_urgent);
+            self.not_before = (!position.is_urgent).then(|| cx.now.time + Duration::from_secs(5));
         }
     }
 }

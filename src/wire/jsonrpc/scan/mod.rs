@@ -220,8 +220,9 @@ fn plain_length(bytes: &[u8]) -> usize {
     }
     // Without branches between them, these comparisons are vectorised.
     let special = |byte: &u8| (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\');
-    let plain_chunk = |chunk: &&[u8]| !chunk.iter().fold(false, |any, byte| any | special(byte));
-    let plain_chunks = bytes[CHUNK..].chunks_exact(CHUNK).take_while(plain_chunk);
+    let plain_chunk =
+        |chunk: &&[u8; CHUNK]| !chunk.iter().fold(false, |any, byte| any | special(byte));
+    let plain_chunks = bytes[CHUNK..].as_chunks().0.iter().take_while(plain_chunk);
     let whole = CHUNK + CHUNK * plain_chunks.count();
     whole + bytes[whole..].iter().take_while(plain).count()
 }

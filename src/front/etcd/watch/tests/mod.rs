@@ -304,7 +304,7 @@ fn progress_follows_all_events_and_names_the_current_revision() {
 fn only_quiet_watches_that_want_it_are_notified_every_ten_minutes() {
     let board = Board::new();
     let mut client = board.watcher(b'a');
-    let [_, quiet] = [b'b', b'c'].map(|letter| {
+    let [_, quiet] = b"bc".map(|letter| {
         let request = WatchCreateRequest {
             progress_notify: true,
             ..prefix(letter)
