@@ -59,6 +59,18 @@ fn command(program: &str) -> Command {
     command
 }
 
+/// Returns a command that runs `program` with the boards' `.local` names in its `/etc/hosts`.
+fn command_with_names(lab: &Lab, nodes: &[Node], program: &str) -> Command {
+    let hosts = lab.directory().join("hosts");
+    let line = |node: &Node| format!("{} {}.local\n", node.endpoint().ip(), node.name);
+    fs::write(&hosts, String::from_iter(nodes.iter().map(line))).unwrap();
+    let script = r#"mount --bind "$0" /etc/hosts; exec "$@""#;
+    let mut command = command("unshare");
+    command.args(["--mount", "sh", "-euc", script]);
+    command.arg(hosts).arg(program);
+    command
+}
+
 /// Runs all scripts at once, and kills the leader when all are ready. Returns the other boards.
 fn run_clients_across_kill<'a>(
     lab: &Lab,
@@ -68,17 +80,25 @@ fn run_clients_across_kill<'a>(
 ) -> Vec<Node<'a>> {
     let state = nodes[0].call("get_strong_state", json!({})).unwrap();
     let leads = |node: &Node| state["leader"] == node.id.as_str();
-    let mut leader = nodes.remove(nodes.iter().position(leads).expect("a board leads"));
-    let url = |node: &Node| format!("{scheme}://{}", node.endpoint());
-    let followers: Vec<_> = nodes.iter().map(url).collect();
+    let leader = nodes.iter().position(leads).expect("a board leads");
+    nodes.swap(0, leader);
     let killed = lab.directory().join("killed");
     let mut clients = CLIENTS.map(|(interpreter, script)| {
-        let mut command = command(interpreter);
+        // grpc-js sends any host as the TLS server name, and Node.js refuses an IP address there.
+        let needs_names = interpreter == "node" && scheme == "https";
+        let urls = Vec::from_iter(nodes.iter().map(|node| match needs_names {
+            true => format!("{scheme}://{}.local:{}", node.name, node.endpoint().port()),
+            false => format!("{scheme}://{}", node.endpoint()),
+        }));
+        let mut command = match needs_names {
+            true => command_with_names(lab, &nodes, interpreter),
+            false => command(interpreter),
+        };
         command
             .arg(format!("{ROOT}/tests/lan/etcd_client/{script}"))
             .current_dir(lab.directory())
-            .env("LEADER", url(&leader))
-            .env("FOLLOWERS", followers.join(","))
+            .env("LEADER", &urls[0])
+            .env("FOLLOWERS", urls[1..].join(","))
             .env("KILLED", &killed)
             .envs(credentials.iter().copied());
         let spawn = move || Process::spawn(&mut command);
@@ -90,7 +110,7 @@ fn run_clients_across_kill<'a>(
             client.stdout().contains("ready\n")
         });
     }
-    leader.kill();
+    nodes.remove(0).kill();
     fs::write(killed, "").unwrap();
     for (script, client) in &mut clients {
         let status = client.wait_exit(SCRIPT_TIMEOUT);

@@ -48,6 +48,9 @@ async function main() {
   const swap = (from, to) =>
     client.if('js/a', 'Value', '==', from).then(client.put('js/a').value(to)).commit();
 
+  // This reports a connection that fails, which a watch would retry forever.
+  assert.equal(await client.get('js/a').string(), null);
+
   /** @type {string[]} */
   const events = [];
   const watcher = await client.watch().prefix('js/').create();
