@@ -140,6 +140,7 @@
 //! | ZeroMQ, ZRE, the message log | `zmtp`, `zre` and `relay` in `proto/` and `runtime/` |
 //! | the typed entry: rights, limits, audit, triggers | `service/call/`, `service/quota/` |
 //! | what a front end registers | `service/front/` |
+//! | how a ring gets an owner; published keys | `service/ownership/` |
 //! | HTTP routes and authentication | `service/http/` |
 //! | keys over HTTP; requests to webhooks | `service/http/kv`; `service/http/webhook` |
 //! | revocable tokens, webhooks, labels | `service/program/{credential,hook,label}` |
@@ -199,6 +200,8 @@
 //!   exports it.
 //! - Boards that both support protocol 5 send each other no key or value in clear text.
 //! - A board that adopts another ring's cluster key brings no password or session with it.
+//! - Unless a ring is open, it stores no bucket and no secret before it has an owner, and a board
+//!   that has had an owner stays closed to the LAN in every state.
 //! - A value is returned with exactly the bytes that were stored.
 //! - No input from the network makes a board panic, grow without bound or stop answering.
 //! - An idle ring whose membership does not change writes to disk only for its daily scrub, and

@@ -3,9 +3,9 @@
 //! This module has only the values. The service identifies the caller (`service/http/caller.rs`),
 //! and its method table gives the scope that a call needs.
 //!
-//! | caller | keyed | provisional | open |
+//! | caller | keyed or closed | provisional | open |
 //! |---|---|---|---|
-//! | a process on the board itself | as configured, else admin | the same | the same |
+//! | root or the board's user, on the board | as configured, else admin | the same | the same |
 //! | a member (proves the cluster key) | admin | admin | admin |
 //! | the owner, on the web page | admin | admin | admin |
 //! | a token | its scope | its scope | its scope |
@@ -14,6 +14,9 @@
 //! | a site | the lower of its `allow` and its caller's scope | – | – |
 //! | unauthenticated, on a local link | read | write | write |
 //! | unauthenticated, from elsewhere | read | read | write |
+//!
+//! Two rules narrow the scope of an unauthenticated client. It uses files only in an open ring or
+//! a public bucket. In a ring that has an owner, it reads only the keys that are published.
 
 use std::fmt;
 
@@ -62,7 +65,10 @@ impl fmt::Display for Scope {
 pub enum Access {
     /// The cluster key came from a file or was confirmed by the owner.
     Keyed,
-    /// The boards paired automatically and the owner has not confirmed the key. The LAN is trusted.
+    /// The board has an owner's data, but its cluster key is not confirmed: it was updated from a
+    /// release that needed no owner for that, or it asks to join another ring.
+    Closed,
+    /// The boards paired automatically and the ring has no owner. Its keys are the LAN's.
     Provisional,
     /// The configuration has `open = true`, and there is no cluster key.
     Open,
@@ -73,9 +79,15 @@ impl Access {
     pub const fn as_str(self) -> &'static str {
         match self {
             Access::Keyed => "keyed",
+            Access::Closed => "closed",
             Access::Provisional => "provisional",
             Access::Open => "open",
         }
+    }
+
+    /// Returns whether unauthenticated clients get only what is published.
+    pub const fn has_owner(self) -> bool {
+        matches!(self, Access::Keyed | Access::Closed)
     }
 }
 
@@ -108,15 +120,15 @@ pub enum Caller {
 /// The reason why a call is refused. Each message also gives the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The client is unauthenticated and the ring is keyed.
+    /// The client is unauthenticated and the ring has an owner.
     #[error(
-        "this requires the cluster key; use --key FILE or a token, or run the command on the \
-         board itself"
+        "this needs the owner's permission; use `roundel login` or a token, or `sudo` on a board"
     )]
     Stranger,
-    /// The client is unauthenticated, and the call needs more than a ring grants to a trusted LAN.
+    /// The client is unauthenticated, and the call needs more than a ring without an owner grants.
     #[error(
-        "this needs credentials; run it on the board itself, or use --key FILE if there is a key"
+        "this needs an owner; set a password on the web page and use `roundel login`, or `sudo` on \
+         a board"
     )]
     Trust,
     /// The client is unauthenticated and outside the LAN that the ring trusts.
@@ -183,7 +195,7 @@ pub const fn granted(caller: Caller, access: Access) -> Scope {
         ) => scope,
         (Caller::Stranger { on_link: true }, Access::Provisional)
         | (Caller::Stranger { .. }, Access::Open) => Scope::Write,
-        (Caller::Stranger { .. }, Access::Keyed | Access::Provisional) => Scope::Read,
+        (Caller::Stranger { .. }, _) => Scope::Read,
     }
 }
 
@@ -197,7 +209,7 @@ pub fn may(caller: Caller, needed: Scope, access: Access) -> Result<(), Refusal>
         return Ok(());
     }
     Err(match (caller, access) {
-        (Caller::Stranger { .. }, Access::Keyed) => Refusal::Stranger,
+        (Caller::Stranger { .. }, Access::Keyed | Access::Closed) => Refusal::Stranger,
         (Caller::Stranger { on_link: false }, Access::Provisional) => Refusal::Distant,
         (Caller::Stranger { .. }, _) => Refusal::Trust,
         (Caller::Loopback(granted), _) => Refusal::Loopback { granted },
@@ -234,6 +246,7 @@ mod tests {
         for (caller, grants) in table {
             for (access, highest) in states.into_iter().zip(grants) {
                 assert_eq!(granted(caller, access), highest, "{caller:?} {access:?}");
+                assert_eq!(granted(caller, Access::Closed), grants[0], "{caller:?}");
                 for needed in Scope::ALL {
                     let decided = may(caller, needed, access);
                     assert_eq!(decided.is_ok(), needed <= highest, "{caller:?} {access:?}");

@@ -106,6 +106,12 @@ pub struct ExcludedBoard {
 pub enum KeyCall {
     /// Rotates the cluster key, and ends all earlier ones at once.
     RotateNow,
+    /// Confirms the ring, but only if every member takes the new cluster key.
+    ConfirmAll,
+    /// Closes a ring that is not confirmed, because it has an owner's files or password.
+    Close,
+    /// Lets a board pair that has waited for a search for files, which has found none.
+    ResumePairing,
     /// Makes a board that is out a ring of its own.
     StartNewRing,
     /// Lists the [`ExcludedBoard`]s.

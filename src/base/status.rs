@@ -42,6 +42,10 @@ pub struct BoardStatus {
 pub struct Admission {
     /// This board has asked a ring to accept it.
     pub is_asking: bool,
+    /// The owner has given up this board's cluster key for that, whether a ring is there or not.
+    pub is_released: bool,
+    /// The cluster key lets the members pair that are not closed.
+    pub has_pairing_key: bool,
     /// That ring has already accepted a member of this board's own.
     pub is_left_behind: bool,
     /// The boards that have asked this ring.

@@ -52,8 +52,7 @@ pub fn log(event: &Event) {
         }
         Event::OwnerChanged(_) => tracing::info!("the owner's password was updated from the ring"),
         Event::Fingerprint { digits, members } => tracing::info!(
-            "fingerprint {digits} (boards: {members}): check that every board shows the same, \
-             then run `roundel key confirm`"
+            "fingerprint {digits} (boards: {members}): every board should show the same"
         ),
         Event::Departed => tracing::info!("left the ring"),
     }

@@ -172,7 +172,7 @@ fn create_board(
     let mut protocols = session::protocols(has_aes_instructions());
     // The board lists these protocols once it is told that its image is not on trial.
     protocols.retain(|it| ![session::VERSION_RAISED, session::VERSION_HISTORY].contains(it));
-    Ok((board.with_protocols(protocols), clock))
+    Ok((board.with_protocols(protocols).with_file_search(), clock))
 }
 
 /// Serves every listener until the returned sender is dropped.
@@ -435,6 +435,10 @@ impl Node {
         let (service, targets) = (node.service.clone(), process.targets.clone());
         upkeeps.spawn(roundel_service::notify::run(service, ledger, targets));
         let raised = node.handle.raised();
+        upkeeps.spawn(roundel_service::ownership::run(
+            node.service.clone(),
+            raised.clone(),
+        ));
         upkeeps.spawn(task::keep_backups(node.service.clone(), raised));
         upkeeps.spawn(task::keep_histories(
             node.service.clone(),

@@ -56,9 +56,11 @@ impl Node {
         let (name, id, cluster) = (&self.info.name, &self.info.id, &self.config.cluster);
         tracing::info!(%name, %id, endpoint = %self.info.endpoint, %cluster, "serving");
         match self.handle.keys().borrow().access {
-            Access::Keyed => {}
+            Access::Keyed | Access::Closed => {}
             Access::Provisional => {
-                tracing::info!("no cluster key is set: anyone on this LAN can read and write");
+                tracing::info!(
+                    "the ring has no owner yet: anyone on this LAN can read and write keys"
+                );
             }
             Access::Open => {
                 tracing::warn!("open = true: anyone on this LAN can join, read and write");

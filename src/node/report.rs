@@ -118,7 +118,10 @@ impl Node {
                 self.handle.hint(hint);
                 self.review_address();
                 // The handshake may show that this board has to wait for admission.
-                if self.handle.keys().borrow().access == Access::Provisional {
+                if matches!(
+                    self.handle.keys().borrow().access,
+                    Access::Provisional | Access::Closed
+                ) {
                     self.election_at
                         .get_or_insert(Instant::now() + HANDSHAKE_DELAY);
                 }

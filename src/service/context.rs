@@ -4,6 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
 use roundel_script::RunId;
@@ -21,6 +24,8 @@ use roundel_wire::jsonrpc::Code;
 pub struct CallContext {
     /// The caller, which determines the access rights.
     pub caller: Caller,
+    /// Another board has forwarded the call.
+    pub is_relayed: bool,
     /// The client's address; `None` for a forwarded call, a timer or a trigger.
     pub(super) from: Option<IpAddr>,
     /// The client's token, which a share link must not outlive.
@@ -55,6 +60,16 @@ pub(super) struct Attempt {
     pub(super) has_run: AtomicBool,
 }
 
+/// What a board that forwards a request knows of its client, besides the scope.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct Sender {
+    #[serde(flatten)]
+    token: TokenLifetime,
+    /// The client is unauthenticated, and whether it is on a link of that board.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    guest_on_link: Option<bool>,
+}
+
 impl From<&Principal> for CallContext {
     fn from(principal: &Principal) -> Self {
         CallContext {
@@ -71,6 +86,7 @@ impl From<Caller> for CallContext {
     fn from(caller: Caller) -> Self {
         CallContext {
             caller,
+            is_relayed: false,
             from: None,
             token: TokenLifetime::default(),
             hops: 0,
@@ -134,28 +150,31 @@ impl CallContext {
     }
 
     /// Returns the member `origin` of a forwarded request: `AUTHENTICATED:KEY:RULE`. A line with
-    /// the token's lifetime may precede it; older boards then ignore the member.
+    /// the [`Sender`] may precede it.
     pub(super) fn origin(&self) -> String {
         let rule = self.rule.as_deref().unwrap_or_default();
-        let token = self
-            .has_token()
-            .then(|| format!("{}\n", serde_json::json!(self.token)));
-        let (token, source) = (token.unwrap_or_default(), self.source);
-        format!("{token}{}:{}:{rule}", source.is_authenticated, source.key)
+        let sender = Sender {
+            token: self.token,
+            guest_on_link: match self.caller {
+                Caller::Stranger { on_link } => Some(on_link),
+                _ => None,
+            },
+        };
+        let line = (sender != Sender::default()).then(|| format!("{}\n", json!(sender)));
+        let (line, source) = (line.unwrap_or_default(), self.source);
+        format!("{line}{}:{}:{rule}", source.is_authenticated, source.key)
     }
 
-    /// Returns whether the client has a token that can end before the cluster key does.
-    pub(super) fn has_token(&self) -> bool {
-        self.token != TokenLifetime::default()
-    }
-
-    /// Takes the source and the rule from the member `origin`, if it can be parsed.
+    /// Takes the sender, the source and the rule from the member `origin`, if it can be parsed.
     pub(super) fn with_origin(mut self, origin: Option<&str>) -> Self {
         let mut origin = origin.unwrap_or_default();
         if let Some((line, rest)) = origin.split_once('\n')
-            && let Ok(token) = serde_json::from_str(line)
+            && let Ok(sender) = serde_json::from_str::<Sender>(line)
         {
-            (self.token, origin) = (token, rest);
+            (self.token, origin) = (sender.token, rest);
+            if let Some(on_link) = sender.guest_on_link {
+                self.caller = Caller::Stranger { on_link };
+            }
         }
         let mut parts = origin.splitn(3, ':');
         if let (Some(is_authenticated), Some(key), Some(rule)) =

@@ -28,6 +28,8 @@ pub struct Failure {
     pub message: Cow<'static, str>,
     /// An object with at least `reason`.
     pub data: Option<Box<RawValue>>,
+    /// The call has changed nothing, and would get further in a confirmed ring.
+    pub(crate) needs_confirmation: bool,
 }
 
 /// The data of most failures.
@@ -77,6 +79,17 @@ impl Failure {
             code: code.number(),
             message: code.message().into(),
             data: to_raw_value(data).ok(),
+            needs_confirmation: false,
+        }
+    }
+
+    /// Creates the failure of a call that needs a confirmed ring.
+    pub(crate) fn unconfirmed() -> Self {
+        let reason = "the ring is not confirmed yet; set a password on the web page, or run \
+                      `roundel key confirm`";
+        Failure {
+            needs_confirmation: true,
+            ..Failure::new(Code::Unauthorized, reason)
         }
     }
 
@@ -105,6 +118,7 @@ impl Failure {
             code: error.code,
             message: error.message.clone().into_owned().into(),
             data: error.data.map(Json::to_raw),
+            needs_confirmation: false,
         }
     }
 

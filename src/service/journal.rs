@@ -52,6 +52,8 @@ pub(super) const EVENTS: [&str; 28] = [
     "history",
 ];
 
+/// The only event whose text names a key or a bucket.
+const CONFLICT: &str = "conflict";
 /// The number of characters of a key that an entry shows.
 const SHOWN_KEY_CHARS: usize = 48;
 
@@ -112,6 +114,18 @@ impl Journal {
         let state = self.state();
         let later = state.entries.iter().filter(|entry| entry.number > number);
         later.cloned().collect()
+    }
+
+    /// Like [`Journal::after`]. With `hides_names`, no entry names a key or a bucket.
+    pub(crate) fn read(&self, number: u64, hides_names: bool) -> Vec<Entry> {
+        let mut entries = self.after(number);
+        for entry in entries
+            .iter_mut()
+            .filter(|it| hides_names && it.event == CONFLICT)
+        {
+            entry.text = "A key or a file had two versions, and one was kept.".to_owned();
+        }
+        entries
     }
 
     /// Remembers the names of the members, which the ring forgets when it removes a board.
@@ -207,7 +221,7 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
             ),
         ),
         Event::Conflict { key, .. } if key.is_own() => (
-            "conflict",
+            CONFLICT,
             format!(
                 "A file in the bucket {:?} was written on both sides of a network partition; the \
                  later write was kept.",
@@ -226,7 +240,7 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
                      was kept."
                 ),
             };
-            ("conflict", text)
+            (CONFLICT, text)
         }
         Event::Recovered { from, keys } => ("recovered", describe_recovery(*from, *keys)),
         Event::OwnerChanged(_) => (
@@ -267,7 +281,9 @@ fn describe_recovery(from: RecoverySource, keys: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use roundel_base::item::Key;
     use roundel_base::time::{Time, WallTime};
+    use roundel_base::version::{Stamp, Version};
 
     fn at(ms: u64) -> Now {
         Now {
@@ -304,6 +320,27 @@ mod tests {
         let all = journal.after(1);
         assert!(all[0].text.contains("was removed"), "{all:?}");
         assert!(all[1].text.contains("handed over"), "{all:?}");
+    }
+
+    #[test]
+    fn conflict_names_its_key_only_to_those_who_may_read_it() {
+        let (journal, node) = (Journal::default(), Id::of(b"board"));
+        let [kept, lost] = [2, 1].map(|it| Version {
+            stamp: Stamp(it),
+            node,
+        });
+        for key in ["alarm", "strong/alarm"] {
+            let key = Key::new(key).unwrap();
+            journal.note(at(0), &Event::Conflict { key, kept, lost });
+        }
+        let named = |hides| {
+            journal
+                .read(0, hides)
+                .iter()
+                .filter(|it| it.text.contains("alarm"))
+                .count()
+        };
+        assert_eq!((named(false), named(true)), (2, 0));
     }
 
     #[test]

@@ -27,6 +27,7 @@
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
+//! | [`ownership`] | how a ring gets an owner, and what it then shows to the LAN |
 //! | `failover` | the address, certificate and sessions that move between boards |
 //! | `certificate` | the TLS certificate that the owner has imported |
 //! | [`update`] | the interface to the installer of image updates |
@@ -77,6 +78,7 @@ pub mod method;
 #[doc(hidden)]
 pub mod notify;
 pub mod owner;
+pub mod ownership;
 pub mod principal;
 pub mod program;
 pub mod quota;
@@ -236,6 +238,7 @@ struct Shared {
     certificate: Arc<certificate::Imported>,
     failover: Arc<failover::FailoverState>,
     erasure: erasure::ErasureState,
+    ownership: ownership::OwnershipState,
     files: file::FileState,
     backups: backup::BackupState,
     notify: notify::NotifyState,
@@ -266,6 +269,7 @@ impl Service {
                 certificate: Arc::new(certificate::Imported::new(env.program.clone())),
                 failover: Arc::new(failover::FailoverState::new(env.program.clone())),
                 erasure: Default::default(),
+                ownership: Default::default(),
                 files: file::FileState::default(),
                 backups: Default::default(),
                 notify: Default::default(),
@@ -370,6 +374,15 @@ impl Service {
 
     fn failover(&self) -> failover::Failover<'_> {
         failover::Failover::new(self)
+    }
+
+    fn ownership(&self) -> ownership::Ownership<'_> {
+        ownership::Ownership(self)
+    }
+
+    /// Returns the keys that unauthenticated clients may read.
+    pub fn publication(&self) -> ownership::Publication<'_> {
+        ownership::Publication(self)
     }
 
     fn settings(&self) -> setting::Settings<'_> {

@@ -29,7 +29,7 @@ use super::exchange::{Answer, Fields, Request, Transport};
 use super::http::guard::check_json;
 use super::principal::{Refusal, is_confidential, is_local, refuse};
 use super::web::PRESENTATION_PATH;
-use roundel_base::access::{Access, Caller, Scope};
+use roundel_base::access::{Caller, Scope};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
 use roundel_base::owner::Refused;
@@ -126,7 +126,9 @@ struct SessionView {
     owner: bool,
     /// The client's scope: `read`, `write`, `admin` or `nothing`.
     may: &'static str,
-    /// The ring's access level: `keyed`, `provisional` or `open`.
+    /// The client is unauthenticated, so it gets files only if the ring is open.
+    guest: bool,
+    /// The ring's access level: `keyed`, `closed`, `provisional` or `open`.
     access: &'static str,
     /// Secrets may be sent over this connection.
     private: bool,
@@ -309,6 +311,7 @@ impl Service {
         let was_claimed = owner.is_claimed();
         let token = owner.ask(request.from.ip(), ask).await.or_else(refused)?;
         if !was_claimed {
+            self.ownership().on_first_password().await;
             self.failover().on_first_claim().await;
         }
         let host = fields.host.iter().flat_map(|it| it.split(':')).next();
@@ -344,13 +347,11 @@ impl Service {
         })
     }
 
-    /// Returns how the board can be claimed. A ring with a cluster key always requires the code.
+    /// Returns how the board can be claimed. A ring with an owner or files requires the code.
     fn claimed_by(&self) -> ClaimMethod {
         let owner = &self.env().owner;
         match owner.has_card() {
-            true if !owner.is_claimed() && self.keys().access != Access::Keyed => {
-                ClaimMethod::First
-            }
+            true if !owner.is_claimed() && self.ownership().is_blank() => ClaimMethod::First,
             true => ClaimMethod::Card,
             false => ClaimMethod::Console,
         }
@@ -379,6 +380,7 @@ impl Service {
             } else {
                 self.granted_scope(caller).as_str()
             },
+            guest: matches!(caller, Caller::Stranger { .. }),
             access: self.keys().access.as_str(),
             private: is_confidential(request),
             private_ring: self.is_private(),

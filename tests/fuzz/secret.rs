@@ -69,6 +69,7 @@ pub fn offer(bytes: &[u8]) {
     let (confirmed, settled) = (how & 4 != 0, how & 8 != 0);
     let origin = Origin {
         kept: Some(StoredKeyring {
+            guard: Default::default(),
             privacy: Default::default(),
             keyring: Keyring::new(key(3)),
             confirmed,

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use roundel_base::activity::Activity;
+use roundel_base::access::Access;
+use roundel_base::activity::{Activity, KeyCall};
 use roundel_base::call::Call;
+use roundel_base::internal::InternalCall;
 use roundel_base::keys::COUNTER_AWAITS_ADMISSION;
 use roundel_base::outsider::MergeStep;
 
@@ -207,4 +209,69 @@ fn absent_board_that_was_confirmed_elsewhere_cannot_revoke_the_owners_board() {
     run_searches(&mut world, 3);
     drop(world.put(0, "key", "1").unwrap());
     assert_ne!(world.board(0).activity(), Activity::Out);
+}
+
+fn key_call(world: &mut World, at: usize, call: KeyCall) -> Result<(), String> {
+    let reply = world.request(at, Call::Check(InternalCall::Key(call)));
+    reply.map(drop).map_err(|error| error.to_string())
+}
+
+fn access(world: &World, at: usize) -> Access {
+    world.board(at).keys().access()
+}
+
+#[test]
+fn ring_does_not_confirm_itself_without_a_board() {
+    for (count, absence) in [(2, 20), (2, 0), (3, 0), (5, 20)] {
+        let (mut world, last) = (paired(count), count - 1);
+        world.kill(last);
+        world.run_for(SECOND * absence);
+        let refusal = key_call(&mut world, 0, KeyCall::ConfirmAll).unwrap_err();
+        assert!(refusal.contains("offline: "), "{refusal}");
+        world.run_for(SECOND * 20);
+        assert!((0..last).all(|at| access(&world, at) == Access::Provisional));
+        world.start(last);
+        world.converge(&all(count), SECOND * 30);
+        key_call(&mut world, 0, KeyCall::ConfirmAll).unwrap();
+        world.run_for(SECOND * 5);
+        assert!(world.is_converged(&all(count)));
+        assert!((0..count).all(|at| access(&world, at) == Access::Keyed));
+    }
+}
+
+/// The second board stands for one that is not updated yet, and so is not closed itself.
+#[test]
+fn closed_board_ends_the_pairing_of_its_ring_with_a_new_key() {
+    let mut world = World::new(3);
+    world.key = None;
+    (0..2).for_each(|at| world.start(at));
+    world.converge(&[0, 1], SECOND * 10);
+    key_call(&mut world, 0, KeyCall::Close).unwrap();
+    world.request(0, Call::Rotate { without: None }).unwrap();
+    world.kill(0);
+    world.start(0);
+    world.start(2);
+    run_searches(&mut world, 2);
+    assert_eq!(access(&world, 0), Access::Closed);
+    assert!(world.is_converged(&[0, 1]));
+    assert_eq!(waiting(&mut world, 1), [world.nodes[2].id]);
+}
+
+#[test]
+fn closed_board_that_a_confirmation_has_left_out_returns_with_one_accept() {
+    let mut world = paired(3);
+    world.put(0, "lamp", "on").unwrap();
+    (0..3).for_each(|at| key_call(&mut world, at, KeyCall::Close).unwrap());
+    world.kill(2);
+    world.run_for(SECOND * 20);
+    confirm(&mut world, 0);
+    world.run_for(SECOND * 60);
+    world.start(2);
+    run_searches(&mut world, 2);
+    assert_eq!(access(&world, 2), Access::Closed);
+    assert_eq!(waiting(&mut world, 0), [world.nodes[2].id]);
+    accept(&mut world, 0, 2);
+    world.converge(&all(3), SECOND * 30);
+    assert_eq!(access(&world, 2), Access::Keyed);
+    assert_eq!(world.get(2, "lamp").unwrap(), "on");
 }

@@ -176,6 +176,13 @@ pub enum Unavailability {
         .0.join(", ")
     )]
     RaiseNeedsBoards(Vec<String>),
+    /// The ring cannot confirm itself, because the boards of these names do not answer.
+    #[error(
+        "the first bucket or secret gives the ring an owner, and every board must be online for \
+         that (offline: {}); switch them on, or go on without them by `roundel key confirm`",
+        .0.join(", ")
+    )]
+    OwnerNeedsBoards(Vec<String>),
     /// The ring cannot be raised, because the board of this name is not ready.
     #[error(
         "the first use of this feature upgrades the storage format, but {0} runs an older release \

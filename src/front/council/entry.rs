@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use roundel_base::access::{Caller, Scope};
+use roundel_base::access::Scope;
 use roundel_base::item::Value;
 use roundel_base::limit;
 use roundel_base::strong::bounds;
@@ -127,7 +127,7 @@ impl CouncilDriver<'_> {
             self.service.now().time,
             bounds::watch_wait(seconds(args, "wait_s"))?,
         );
-        if matches!(context.caller, Caller::Relayed(_)) {
+        if context.is_relayed {
             wait = wait.min(FORWARDED_WAIT_MAX);
         }
         let mut changes = self.state.changes.subscribe();

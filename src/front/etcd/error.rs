@@ -187,13 +187,17 @@ impl From<Denial> for RpcError {
                  `roundel key token` as the password",
             ),
             Denial::NeedsTls => RpcError::new(Code::Unauthenticated, denial.to_string()),
-            Denial::Scope(_) | Denial::Secret(_) | Denial::SkipsTriggers | Denial::Limited => {
-                RpcError::standard(
-                    Code::PermissionDenied,
-                    "etcdserver: permission denied",
-                    denial.to_string(),
-                )
-            }
+            Denial::Scope(_)
+            | Denial::Secret(_)
+            | Denial::SkipsTriggers
+            | Denial::Limited
+            | Denial::NeedsOwner
+            | Denial::NoOwner
+            | Denial::Unpublished => RpcError::standard(
+                Code::PermissionDenied,
+                "etcdserver: permission denied",
+                denial.to_string(),
+            ),
         }
     }
 }

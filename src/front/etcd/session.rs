@@ -4,7 +4,8 @@
 //! returns the same token, so the board keeps no state for a client. Without a token the client's
 //! address determines its scope.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Overview, Reply, StrongCall, StrongReply};
@@ -31,6 +32,8 @@ pub(crate) struct Session {
     is_secure: bool,
     /// The client wants its streams to end when the strong keys have no leader.
     pub(super) requires_leader: bool,
+    /// The published prefixes on which the watches of an unauthenticated client rely.
+    pub(super) watched: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Session {
@@ -66,6 +69,7 @@ impl Session {
             token: token.map(Arc::from),
             is_secure: head.secure,
             requires_leader,
+            watched: Arc::default(),
         })
     }
 

@@ -3,7 +3,7 @@
 //! | Client | Reads, besides public buckets | Writes |
 //! |---|---|---|
 //! | an S3 key | its bucket, or all | the same, if its scope is `write` |
-//! | the pair `roundel`/`roundel` | all, if its address may write | the same |
+//! | the pair `roundel`/`roundel`, only in an open ring | all | the same |
 //! | a restore key, or the pair `roundel-restore` | like the two above | nothing |
 //!
 //! In a private ring, everything but reading a public bucket also needs TLS or a local client.
@@ -21,7 +21,7 @@ use crate::wire::{
     Operation, date, quoted,
 };
 
-/// The access key and the secret of a client without credentials.
+/// The access key and the secret of a client of an open ring.
 const DEFAULT_KEY: &str = "roundel";
 /// The same for a client that restores from the only board that is left.
 const RESTORE_KEY: &str = "roundel-restore";
@@ -69,6 +69,10 @@ pub(super) fn is_authenticated(
 impl S3Call {
     /// Checks the client's rights. The result does not depend on which buckets and objects exist.
     pub(super) fn authorize(&self, operation: &Operation) -> Result<(), Error> {
+        if is_fixed(&self.access_key) {
+            let checked = self.service.check_open_key(operation.bucket());
+            checked.map_err(|message| Error::new(Code::AccessDenied, message))?;
+        }
         if let Some(source) = operation.source() {
             self.check_read(source.bucket())?;
         }
@@ -122,12 +126,7 @@ impl S3Call {
             _ if needed > Scope::Read && self.is_restore() => {
                 Err("a restore key may only read; restic needs --no-lock".to_owned())
             }
-            true => service.check_address(&self.request).map_err(|_| {
-                format!(
-                    "this ring does not accept the key '{DEFAULT_KEY}' from your address; create \
-                     an S3 key with `roundel key s3`, and use that"
-                )
-            }),
+            true => (service.check_address(&self.request)).map_err(|it| it.to_string()),
             false => service.check_key(&self.request, key, needed, bucket),
         };
         checked.map_err(|message| Error::new(Code::AccessDenied, message))

@@ -1,6 +1,5 @@
 //! Identifies a client. With TLS it sends its password; without, it proves it by Digest.
 
-use roundel_base::access::Access;
 use roundel_base::rng::RngExt;
 use roundel_base::sync::lock;
 use roundel_security::hmac;
@@ -27,8 +26,8 @@ pub(super) fn log_in(
     request: &StreamRequest,
     needs_key: bool,
 ) -> Result<Option<String>, StreamAnswer> {
-    let is_keyed = service.keys().access == Access::Keyed;
-    let header = request.header("authorization").filter(|_| is_keyed);
+    let has_owner = service.keys().access.has_owner();
+    let header = request.header("authorization").filter(|_| has_owner);
     let (client, head) = (request.head.from.ip().to_canonical(), &request.head);
     if header.is_none() && !needs_key && service.check_address(request).is_ok() {
         return Ok(None);

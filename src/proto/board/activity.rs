@@ -96,6 +96,8 @@ fn is_allowed_when_out(call: &Call) -> bool {
             | Call::Pause
             | Call::AskIn
             | Call::Check(InternalCall::Status)
-            | Call::Check(InternalCall::Key(KeyCall::StartNewRing | KeyCall::Excluded))
+            | Call::Check(InternalCall::Key(
+                KeyCall::StartNewRing | KeyCall::Excluded | KeyCall::Close
+            ))
     )
 }

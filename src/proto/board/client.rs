@@ -5,6 +5,7 @@ use super::bucket::{Form, check_mutation};
 use super::context::CallPurpose;
 use super::file::Format;
 use super::own::{reads_history_record, uses_own_keys};
+use super::rotation::Absence;
 use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
@@ -69,6 +70,18 @@ impl Board {
                 self.call_claims(id, *call, is_strict)
             }
             Call::Check(InternalCall::Key(KeyCall::RotateNow)) => self.rotate(id, None, true),
+            Call::Check(InternalCall::Key(KeyCall::ConfirmAll)) => {
+                self.confirm(id, None, Absence::Fail)
+            }
+            Call::Check(InternalCall::Key(KeyCall::Close)) => {
+                self.keys.close();
+                self.answer_when_stored(id);
+                Ok(None)
+            }
+            Call::Check(InternalCall::Key(KeyCall::ResumePairing)) => {
+                self.keys.suspend_pairing(false);
+                Ok(Some(Reply::Done))
+            }
             Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => self.reset(id, false),
             Call::Check(InternalCall::Key(KeyCall::Excluded)) => Ok(Some(Reply::Check(
                 InternalReply::Excluded(self.excluded_boards()),
@@ -132,7 +145,7 @@ impl Board {
             }
             Call::MakeCode => self.make_code().map(Some),
             Call::EnterCode { code } => self.enter_code(id, code),
-            Call::Confirm { seen } => self.confirm(id, seen),
+            Call::Confirm { seen } => self.confirm(id, seen, Absence::LeaveOut),
             Call::Rotate { without } => self.rotate(id, without, false),
             Call::SetPrivate(is_on) => self.set_private(id, is_on),
             Call::Define(changes) => {

@@ -174,6 +174,8 @@ pub struct Board {
     scheduler: schedule::Scheduling,
     routing: routing::Routing,
     finger_next: u32,
+    /// See [`Board::with_file_search`].
+    awaits_file_search: bool,
 }
 
 impl Board {
@@ -222,6 +224,7 @@ impl Board {
             routing: routing::Routing::new(me),
             uplink: Default::default(),
             finger_next: 0,
+            awaits_file_search: false,
         }
     }
 
@@ -232,6 +235,14 @@ impl Board {
     #[must_use]
     pub fn with_protocols(mut self, protocols: Vec<u8>) -> Self {
         self.cx.protocols = protocols;
+        self
+    }
+
+    /// Keeps the board from pairing if its store may have files, until the service has searched for
+    /// them and made the call `Close` or `ResumePairing`.
+    #[must_use]
+    pub fn with_file_search(mut self) -> Self {
+        self.awaits_file_search = true;
         self
     }
 
@@ -255,6 +266,7 @@ impl Board {
         self.member.membership.had_others = had_others;
         self.member.membership.has_new_disk = metas.contains_key(META_OTHERS_LOST);
         if metas.contains_key(META_RAISED) {
+            self.keys.suspend_pairing(self.awaits_file_search);
             self.cx.files.has_history = metas.contains_key(META_HISTORY);
             self.files.restore(&mut self.cx, metas.get(META_AWAITED));
         }

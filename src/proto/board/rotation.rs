@@ -12,7 +12,8 @@
 //! middle, may know the key that the boards agreed on. The next key is sealed only for the members
 //! that are online, and the confirmation covers those that acknowledge it. An offline member may be
 //! a visitor's board, so it is removed, and waits to be accepted when it returns. It may also be
-//! the owner's, so the ring awaits it like any removed board, and frees none of its blocks.
+//! the owner's, so the ring awaits it like any removed board, and frees none of its blocks. A
+//! confirmation that the owner has not asked for by name fails instead.
 //!
 //! A revocation is a rotation that excludes a board. The board is removed from the roster, its
 //! links close at once, and its hellos are refused. The previous key expires after half a minute.
@@ -21,7 +22,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Board, LinkId, Phase, Timer};
-use roundel_base::access::Access;
 use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::keys::{Digits, JoinRequestView, KeyName, KeyView};
@@ -59,7 +59,15 @@ enum Purpose {
         members: Vec<Id>,
         /// The other members that were online at the start.
         present: Vec<Id>,
+        absence: Absence,
     },
+}
+
+/// What a confirmation does about members that do not answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Absence {
+    LeaveOut,
+    Fail,
 }
 
 impl Rotation {
@@ -92,11 +100,7 @@ impl Board {
         });
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         Reply::Keys(Box::new(KeyView {
-            access: match (self.keys.is_open(), self.keys.is_confirmed()) {
-                (true, _) => Access::Open,
-                (false, true) => Access::Keyed,
-                (false, false) => Access::Provisional,
-            },
+            access: self.keys.access(),
             is_private: self.keys.is_private(),
             current: key_name(&keyring.current),
             previous: self.keys.client_keyring().previous.as_ref().map(key_name),
@@ -166,6 +170,7 @@ impl Board {
         &mut self,
         call: CallId,
         seen: Option<Digits>,
+        absence: Absence,
     ) -> Result<Option<Reply>, CallError> {
         if self.keys.is_open() {
             return Err(Rejection::NoKeyToConfirm.into());
@@ -190,10 +195,24 @@ impl Board {
             // Outside its ring, a board shows neither the members nor a fingerprint.
             self.cx.check_ring()?;
         }
+        self.check_absence(absence, &self.cx.offline_members())?;
         let kid = self.keys.begin_closed(self.cx.rng.random());
-        let present = self.cx.online_peers();
-        self.begin_rotation(call, kid, Purpose::Confirm { members, present });
+        let purpose = Purpose::Confirm {
+            members,
+            present: self.cx.online_peers(),
+            absence,
+        };
+        self.begin_rotation(call, kid, purpose);
         Ok(None)
+    }
+
+    fn check_absence(&self, absence: Absence, absent: &BTreeSet<Id>) -> Result<(), CallError> {
+        let others = absent.iter().filter(|id| **id != self.cx.me);
+        let names = Vec::from_iter(others.map(|id| self.cx.name_of(id)));
+        match absence == Absence::Fail && !names.is_empty() {
+            true => Err(Unavailability::OwnerNeedsBoards(names).into()),
+            false => Ok(()),
+        }
     }
 
     /// Starts a rotation that excludes `revoked`, if given. With `is_urgent`, the earlier keys
@@ -421,7 +440,15 @@ impl Board {
                 Err(Unavailability::RotationSuperseded.into()),
             );
         }
-        if let Purpose::Confirm { members, present } = rotation.purpose {
+        if let Purpose::Confirm {
+            members,
+            present,
+            absence,
+        } = rotation.purpose
+        {
+            if let Err(error) = self.check_absence(absence, &rotation.waiting) {
+                return self.cx.out.answer(rotation.call, Err(error));
+            }
             if self.cx.member_ids() != members {
                 // A new member would receive the key without the owner having checked it. The next
                 // key stays unused, as if this board had stopped halfway.

@@ -60,6 +60,8 @@ impl Board {
         });
         Admission {
             is_asking: closed.clone().next().is_some(),
+            is_released: self.keys.is_released(),
+            has_pairing_key: self.keys.has_pairing_key(),
             is_left_behind: closed.any(|(id, _)| self.cx.is_member(id)),
             waiting_count: self.waiting_boards().count(),
             excluded_count: self.running_outside_count(),

@@ -1,7 +1,7 @@
 //! Admission of boards: which links the hellos permit, which boards request to join, and which a
 //! member has admitted.
 
-use super::Keys;
+use super::{Guard, Keys};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::limit;
@@ -43,6 +43,8 @@ impl Keys {
             PairingState::Shut
         } else if alone && self.codes.is_entered() {
             PairingState::Code
+        } else if self.guard == Guard::Closed || self.is_suspended && self.guard == Guard::None {
+            PairingState::Closed
         } else if self.is_pairing() {
             PairingState::Window
         } else if alone && self.accepted.is_empty() && self.revoked.is_empty() {
@@ -189,15 +191,5 @@ impl Keys {
         if self.is_unknown(id) && is_valid {
             self.is_dirty |= self.lineage.note_known(id);
         }
-    }
-}
-
-impl Keys {
-    roundel_base::renamed! {
-        asking => join_requests(&Self) -> impl Iterator<Item = (&Id, &JoinRequest)>;
-        door => pairing_state(&Self, now: Time, alone: bool) -> PairingState;
-        note_asking =>
-            record_join_request(&mut Self, now: Time, hello: &Hello, endpoint: SocketAddr);
-        came_in => record_joined(&mut Self, id: &Id, kid: &Kid);
     }
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! roundel-keyring-1
 //! confirmed private 3 on     version and value of the setting "private", if it was ever set
+//! confirmed guard closed     or `asking`: the board has an owner, but no confirmed key
 //! confirmed earlier 60 <key> a line of a key file, which expires 60 s before the previous key
 //! confirmed lineage          starts the section on where the keys come from
 //! confirmed drawn <16 hex> <public key> <signature>
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use zeroize::Zeroizing;
 
+use super::Guard;
 use super::lineage::{KeySignature, Lineage};
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
@@ -33,6 +35,10 @@ use roundel_security::key::{ClusterKey, EarlierKey, Keyring};
 
 const MARK: &str = "roundel-keyring-1";
 const EARLIER_PREFIX: &str = "confirmed earlier ";
+const GUARDS: [(Guard, &str); 2] = [
+    (Guard::Closed, "confirmed guard closed"),
+    (Guard::Asking, "confirmed guard asking"),
+];
 const PRIVACY_PREFIX: &str = "confirmed private ";
 
 /// The persisted state of a board's keys.
@@ -42,6 +48,8 @@ pub struct StoredKeyring {
     pub keyring: Keyring,
     /// The owner supplied or confirmed the key.
     pub confirmed: bool,
+    /// What protects the board while the key is not confirmed.
+    pub guard: Guard,
     /// The revoked boards, which are never admitted again.
     pub revoked: Vec<Id>,
     /// Where the keys come from; `None` in a file from a release without lineages.
@@ -73,6 +81,7 @@ impl StoredKeyring {
         StoredKeyring {
             keyring: Keyring::new(key),
             confirmed: true,
+            guard: Guard::None,
             revoked,
             lineage: None,
             privacy: Privacy::default(),
@@ -119,6 +128,9 @@ impl StoredKeyring {
         if self.privacy != Privacy::default() {
             let value = if self.privacy.is_on { "on" } else { "off" };
             let _ = writeln!(text, "{PRIVACY_PREFIX}{} {value}", self.privacy.version);
+        }
+        if let Some((_, line)) = GUARDS.iter().find(|it| it.0 == self.guard) {
+            let _ = writeln!(text, "{line}");
         }
         for EarlierKey { key, lead } in ring.previous.iter().flat_map(ClusterKey::earlier) {
             let line = Zeroizing::new(key.to_text());
@@ -190,6 +202,9 @@ impl StoredKeyring {
             .lines()
             .filter_map(read_earlier)
             .take(super::EARLIER_KEYS_MAX);
+        let guard = GUARDS
+            .iter()
+            .find(|it| text.lines().any(|line| line == it.1));
         Ok(StoredKeyring {
             keyring: Keyring {
                 previous: previous.map(|it| it.with_earlier(earlier.collect())),
@@ -197,6 +212,7 @@ impl StoredKeyring {
                 next,
             },
             confirmed,
+            guard: guard.map_or(Guard::None, |it| it.0),
             revoked,
             lineage,
             privacy: StoredKeyring::privacy_in(text),

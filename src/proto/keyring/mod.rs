@@ -6,6 +6,8 @@
 //! provisional ──pairs, and the other key takes precedence──▶ provisional under that key
 //! provisional ──another ring accepts this board──▶ as that ring is
 //! a key from a file ──▶ confirmed
+//! provisional ──it has files or a password──▶ closed ──all members are online──▶ confirmed
+//! confirmed ──the owner asks to join another ring──▶ closed, until that ring accepts the board
 //! ```
 //!
 //! A board without a key generates one, so it always has a ring, even if only of itself. Boards
@@ -46,6 +48,7 @@ use self::code::Codes;
 pub use self::file::{KeyringFormatError, StoredKeyring};
 pub use self::lineage::{KeySignature, Lineage};
 pub use self::offer::{Offer, OfferResult, OfferSender};
+pub use self::pairing::Guard;
 use roundel_base::endpoint::Name;
 use roundel_base::hint::HintMac;
 use roundel_base::id::Id;
@@ -128,8 +131,12 @@ pub struct Keys {
     /// The id of the key in the key file, if there is one.
     key_file: Option<Kid>,
     confirmed: bool,
+    /// Counts only while the key is not confirmed.
+    guard: Guard,
     /// The configuration allows pairing.
     may_pair: bool,
+    /// It is not known yet whether the ring has files.
+    is_suspended: bool,
     revoked: BTreeSet<Id>,
     /// The next key excludes a board.
     revoking: bool,
@@ -202,6 +209,8 @@ impl Keys {
             may_pair,
             keyring: kept.keyring,
             confirmed: kept.confirmed,
+            guard: kept.guard,
+            is_suspended: false,
             revoked: kept.revoked.into_iter().collect(),
             revoking: false,
             previous_until: now + previous_left,
@@ -345,8 +354,11 @@ impl Keys {
     }
 
     /// Releases this board's key at the owner's request, so that it can adopt the key of a ring
-    /// that admits it.
+    /// that admits it. A board that has an owner stays closed.
     pub fn release_key(&mut self) {
+        if self.access().has_owner() {
+            self.guard = Guard::Asking;
+        }
         self.confirmed = false;
         self.accepted.clear();
         self.revoked.clear();
@@ -466,6 +478,10 @@ impl Keys {
             lineage: Some(lineage),
             keyring: self.client_keyring(),
             confirmed: self.confirmed,
+            guard: match self.confirmed {
+                true => Guard::None,
+                false => self.guard,
+            },
             revoked: self.revoked.iter().copied().collect(),
             privacy: self.privacy,
         }
@@ -510,25 +526,9 @@ fn import(kept: StoredKeyring, given: ClusterKey) -> StoredKeyring {
         kept if kept.confirmed && kept.keyring.current.epoch() > given.epoch() => kept,
         kept if kept.keyring.current == given => StoredKeyring {
             confirmed: true,
+            guard: Guard::None,
             ..kept
         },
         kept => kept.imported(given),
     }
 }
-
-impl Keys {
-    roundel_base::renamed! {
-        callers => client_keyring(&Self) -> Keyring;
-        know => record_members(&mut Self, members: impl IntoIterator<Item = Id>);
-        give_up => release_key(&mut Self);
-        is_unkept => needs_persist(&Self) -> bool;
-        keep_again => retry_persist(&mut Self);
-        poll_kept => poll_persist(&mut Self) -> Option<StoredKeyring>;
-    }
-}
-
-#[doc(hidden)]
-pub use self::{
-    JoinRequest as Asking, KeySignature as Drawn, KeyringFormatError as KeptError,
-    OfferResult as Taken, OfferSender as Giver, StoredKeyring as Kept,
-};

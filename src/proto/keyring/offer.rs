@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::{Admission, Keys, Lineage};
+use super::{Admission, Guard, Keys, Lineage};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::time::Time;
@@ -266,6 +266,10 @@ impl Keys {
         self.lineage.take(&key, lineage);
         let replaced = std::mem::replace(&mut self.keyring.current, key);
         self.confirmed = offer.confirmed;
+        if self.guard == Guard::Asking {
+            // A ring without an owner gets one with this board's data.
+            self.guard = Guard::Closed;
+        }
         // If the ring has stayed on an older key than this board's, some members may hold this
         // board's key as their next. It would be chosen as the newest common key, but it is
         // replaced here and would admit nobody. Expire it early.
@@ -314,11 +318,4 @@ impl Keys {
 /// Returns whether `key` wins over `other`: by epoch, then by key id.
 fn supersedes(key: &ClusterKey, other: &ClusterKey) -> bool {
     (key.epoch(), key.kid()) > (other.epoch(), other.kid())
-}
-
-impl Keys {
-    roundel_base::renamed! {
-        take => handle_offer(&mut Self, now: Time, offer: &[u8], sender: &OfferSender<'_>)
-            -> Option<OfferResult>;
-    }
 }

@@ -4,16 +4,31 @@
 //! therefore has no timer and no file of its own. It survives reboots, reaches every member with
 //! the key, and ends when a confirmation or a revocation replaces the key. Keys of earlier releases
 //! have no marker, so an update never reopens a ring.
+//!
+//! A board that has an owner's data without a confirmed key does not pair either ([`Guard`]).
 
 use std::time::Duration;
 
 use super::Keys;
+use roundel_base::access::Access;
 use roundel_base::limit;
 use roundel_base::time::Time;
 use roundel_security::key::ClusterKey;
 
 /// The last bytes of a pairing key, which leave it 192 random bits.
 const MARKER: [u8; 8] = *b"pairing1";
+
+/// What protects the data of a board whose cluster key is not confirmed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Guard {
+    /// Nothing, because it has no owner.
+    #[default]
+    None,
+    /// It has an owner, and neither pairs nor asks to join.
+    Closed,
+    /// It has an owner, who has asked another ring to accept it.
+    Asking,
+}
 
 /// Creates a key from random bytes.
 pub(super) fn new_key(epoch: u32, mut random: [u8; 32], pairs: bool) -> ClusterKey {
@@ -31,8 +46,40 @@ impl Keys {
     /// Returns whether this board pairs. A revocation ends that too, because the revoked board
     /// could otherwise return with a new identity.
     pub(crate) fn is_pairing(&self) -> bool {
-        let is_closed = self.confirmed || !self.revoked.is_empty();
-        self.may_pair && is_pairing_key(&self.keyring.current) && !is_closed
+        let is_closed = self.confirmed || !self.revoked.is_empty() || self.guard != Guard::None;
+        self.may_pair && self.has_pairing_key() && !is_closed
+    }
+
+    /// Returns whether the members of this ring pair, unless they are closed themselves.
+    pub(crate) fn has_pairing_key(&self) -> bool {
+        is_pairing_key(&self.keyring.current)
+    }
+
+    /// Returns the access mode.
+    pub fn access(&self) -> Access {
+        match (self.open, self.confirmed, self.guard) {
+            (true, ..) => Access::Open,
+            (_, true, _) => Access::Keyed,
+            (_, _, Guard::None) => Access::Provisional,
+            (_, _, Guard::Closed | Guard::Asking) => Access::Closed,
+        }
+    }
+
+    /// Returns whether the owner has asked another ring to accept this board.
+    pub(crate) fn is_released(&self) -> bool {
+        self.access() == Access::Closed && self.guard == Guard::Asking
+    }
+
+    /// Records that the ring has an owner, although it is not confirmed.
+    pub fn close(&mut self) {
+        if self.access() == Access::Provisional {
+            (self.guard, self.is_dirty) = (Guard::Closed, true);
+        }
+    }
+
+    /// Admits no board by itself and asks to join no ring, until this is undone or the board stops.
+    pub(crate) fn suspend_pairing(&mut self, is_suspended: bool) {
+        self.is_suspended = is_suspended;
     }
 
     /// Returns [`limit::PAIRING_TIME`] while this board pairs, and zero otherwise.

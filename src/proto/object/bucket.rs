@@ -15,10 +15,19 @@ use roundel_base::object::{Bucket, BucketName, Stored, key};
 const UNRECORDED: Bucket = Bucket { time_ms: 0 };
 
 impl<R: Ring> Objects<R> {
-    /// Creates a bucket, and raises the ring first if needed. Returns false if the bucket existed.
+    /// Raises the ring and gives it an owner, as its first bucket needs.
     ///
     /// # Errors
-    /// As [`Objects::raise`], or if too few replicas answer.
+    /// As [`Objects::raise`].
+    pub async fn prepare_bucket(&self) -> Result<(), ObjectError> {
+        self.raise().await?;
+        Ok(self.ring.require_owner().await?)
+    }
+
+    /// Creates a bucket. Returns false if it existed.
+    ///
+    /// # Errors
+    /// As [`Objects::prepare_bucket`], or if too few replicas answer.
     pub async fn create_bucket(
         &self,
         name: &BucketName,
@@ -35,7 +44,7 @@ impl<R: Ring> Objects<R> {
         time_ms: u64,
         has_default_history: bool,
     ) -> Result<bool, ObjectError> {
-        self.raise().await?;
+        self.prepare_bucket().await?;
         // In a ring of two with one board offline the read is uncertain, but the write succeeds.
         let known = self
             .read::<Bucket>(key::bucket(name), Consistency::Quorum)
@@ -143,6 +152,22 @@ impl<R: Ring> Objects<R> {
             }
         }
         Ok(all.into_iter().collect())
+    }
+
+    /// Returns whether an online board has a bucket or an object.
+    ///
+    /// # Errors
+    /// If this board cannot list its files.
+    pub async fn has_files(&self) -> Result<bool, ObjectError> {
+        for letter in [key::BUCKETS, key::OBJECTS] {
+            let mut records = Cursor::new(letter, "").accepting_degraded(true);
+            while let Some(page) = records.next_page(self, 64).await? {
+                if !page.is_empty() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     async fn has_versions(&self, name: &BucketName) -> Result<bool, ObjectError> {

@@ -64,6 +64,11 @@ pub trait Ring: Clone + Send + Sync + 'static {
     /// Executes a call on the board.
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send;
 
+    /// Gives the ring an owner if it has none, before a bucket is created.
+    fn require_owner(&self) -> impl Future<Output = Result<(), CallError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
     /// Sleeps for `duration`.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send;
 

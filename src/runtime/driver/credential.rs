@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{Driver, Report};
-use roundel_base::access::Access;
 use roundel_base::call::Event;
 use roundel_proto::board::Board;
 use roundel_service::http::caller::Keys;
@@ -11,14 +10,9 @@ use roundel_service::http::caller::Keys;
 /// Returns a snapshot of the board's cluster keys, for the service.
 pub(super) fn keys_of(board: &Board) -> Arc<Keys> {
     let keys = board.keys();
-    let access = match (keys.is_open(), keys.is_confirmed()) {
-        (true, _) => Access::Open,
-        (false, true) => Access::Keyed,
-        (false, false) => Access::Provisional,
-    };
     let keyring = (!keys.is_open()).then(|| keys.client_keyring());
     Arc::new(Keys {
-        access,
+        access: keys.access(),
         keyring,
         is_private: keys.is_private(),
         generation: keys.generation(),
@@ -34,7 +28,8 @@ impl Driver {
         // A board whose keyring file is damaged writes none, but still follows its ring's setting.
         let is_stale = {
             let published = self.keys.borrow();
-            (published.is_private, published.generation) != (keys.is_private(), keys.generation())
+            (published.access, published.is_private, published.generation)
+                != (keys.access(), keys.is_private(), keys.generation())
         };
         if changed_keyring.is_none() && !is_stale {
             return false;

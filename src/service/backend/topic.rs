@@ -15,6 +15,8 @@ pub enum Topic {
     Sessions = 4,
     /// Asks whether a board could hold the ring's address. It answers with its id, or with null.
     Address = 5,
+    /// Says that the ring has an owner, and asks whether the board is ready for a confirmation.
+    Ownership = 6,
 }
 
 impl Topic {

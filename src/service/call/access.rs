@@ -1,6 +1,6 @@
 //! Authorisation: the caller's scope, the rules of a private ring, and methods with secrets.
 
-use roundel_base::access::{Caller, Refusal, Scope, granted, may};
+use roundel_base::access::{Access, Caller, Refusal, Scope, granted, may};
 
 use crate::Service;
 use crate::method::Run;
@@ -36,6 +36,22 @@ pub enum Denial {
          dry; see its limits under Access on the web page, or use another token"
     )]
     Limited,
+    /// An unauthenticated client wants files, or something else that is never the LAN's.
+    #[error("{}", Refusal::Stranger)]
+    NeedsOwner,
+    /// The same in a ring that has no owner yet.
+    #[error(
+        "files need an owner, and this ring has none yet; set a password on its web page and use \
+         `roundel login`, or use `sudo` on a board"
+    )]
+    NoOwner,
+    /// An unauthenticated client reads keys that are not published.
+    #[error(
+        "only the keys below 'public/' and other published prefixes can be read without \
+         permission; use `roundel login` or a token, or `sudo` on a board. The owner publishes \
+         keys with `roundel share keys:PREFIX --public`, or under Access on the web page"
+    )]
+    Unpublished,
 }
 
 fn replaced_key_hint(refusal: &Refusal) -> &'static str {
@@ -62,9 +78,24 @@ impl Service {
         Ok(may(caller, needed, self.keys().access)?)
     }
 
+    /// Like [`Service::check_scope`], for files that are not public. They need the scope `write`,
+    /// and are never the LAN's unless the ring is open.
+    pub(crate) fn check_files(&self, caller: Caller) -> Result<(), Denial> {
+        match (caller, self.keys().access) {
+            (Caller::Stranger { .. }, Access::Provisional) => Err(Denial::NoOwner),
+            _ => self.check_scope(caller, Scope::Write),
+        }
+    }
+
+    /// Returns whether a caller may use all files.
+    pub(crate) fn may_use_files(&self, caller: Caller) -> bool {
+        self.reach(caller).is_none() && self.check_files(caller).is_ok()
+    }
+
     /// Checks that a caller may call a method. Those for keys and files check the reach later.
     pub(super) fn authorize_callee(&self, caller: Caller, callee: &Callee) -> Result<(), Denial> {
         match callee.built_in().map(|it| &it.run) {
+            Some(Run::File(_)) if callee.scope() == Scope::Write => self.check_files(caller),
             Some(
                 Run::Board { .. } | Run::File(_) | Run::Notify(crate::method::NotifyMethod::Health),
             ) => self.check_scope(caller, callee.scope()),

@@ -36,6 +36,7 @@ pub use access::Denial;
 pub(crate) use access::check_secret;
 pub(crate) use error::ErrorCode;
 pub use error::ExecuteError;
+pub(crate) use reach::covers_range;
 
 use self::charge::payload_bytes;
 
@@ -197,6 +198,7 @@ impl Service {
         if let Some(reach) = self.reach(context.caller) {
             Box::pin(reach.check(&self.board, method, &call)).await?;
         }
+        self.publication().check_call(context.caller, &call)?;
         if matches!(call, Call::Overview | Call::Forget { .. } | Call::Check(_))
             && !matches!(method.name, "get_cluster_state" | "get_network_state")
         {
@@ -212,7 +214,9 @@ impl Service {
         let write = (has_triggers && !options.skips_triggers).then(|| Box::new(call.clone()));
         let reply = match wait::may_wait(&call) {
             // Boxed, so that the future of every other call stays small.
-            true => Box::pin(self.call_waiting(call, options.watches_one_key)).await?,
+            true => {
+                Box::pin(self.call_waiting(call, options.watches_one_key, context.caller)).await?
+            }
             false => self.board.call(call).await?,
         };
         if let Some(write) = &write {

@@ -20,13 +20,9 @@ impl Reach {
 
     /// Returns whether a range of etcd's keys is entirely below the prefix.
     pub fn has_range(&self, range: &KeyRange) -> bool {
-        let below = self.prefix.as_ref().and_then(|it| it.strip_prefix(PREFIX));
-        let Some((last, head)) = below.and_then(|it| it.as_bytes().split_last()) else {
-            return self.has_prefix(PREFIX);
-        };
-        // No byte of UTF-8 is 0xff.
-        let [first, end] = [*last, last + 1].map(|byte| [head, &[byte]].concat());
-        range.key.starts_with(&first) && range.range_end[..] != [0] && range.range_end <= end
+        self.prefix
+            .as_ref()
+            .is_some_and(|it| covers_range(it, range))
     }
 
     /// Checks a call that `method` makes. A lease is within reach if all its keys are.
@@ -113,6 +109,17 @@ impl Reach {
                 Op::Txn(nested) => self.has_txn(nested),
             })
     }
+}
+
+/// Returns whether all keys in a range of etcd's begin with a prefix of the ring's keys.
+pub(crate) fn covers_range(prefix: &str, range: &KeyRange) -> bool {
+    let below = prefix.strip_prefix(PREFIX);
+    let Some((last, head)) = below.and_then(|it| it.as_bytes().split_last()) else {
+        return PREFIX.starts_with(prefix);
+    };
+    // No byte of UTF-8 is 0xff.
+    let [first, end] = [*last, last + 1].map(|byte| [head, &[byte]].concat());
+    range.key.starts_with(&first) && range.range_end[..] != [0] && range.range_end <= end
 }
 
 async fn leased_keys(board: &crate::BoardHandle, id: LeaseId) -> Result<Vec<Key>, ExecuteError> {

@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roundel_base::access::Caller;
 use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
 
 use super::error::ExecuteError;
@@ -36,17 +37,21 @@ impl Service {
         &self,
         call: Call,
         is_exact: bool,
+        caller: Caller,
     ) -> Result<Reply, ExecuteError> {
         self.charge_copies(&call);
-        match Watch::of(&call) {
-            // The slot is held until there is a permit: it bounds the replies that are in memory.
-            Some(watch) if is_exact => Ok(self.run_waiting(self.watch_key(watch)).await?.0),
-            Some(watch) => Ok(self.run_waiting(self.watch(watch)).await?.0),
-            None => {
-                let connection = self.ticket.as_ref().and_then(|it| it.connection());
-                self.run_waiting(self.wait_for_lock(call, connection)).await
-            }
-        }
+        let Some(watch) = Watch::of(&call) else {
+            let connection = self.ticket.as_ref().and_then(|it| it.connection());
+            return self.run_waiting(self.wait_for_lock(call, connection)).await;
+        };
+        // The slot is held until there is a permit: it bounds the replies that are in memory.
+        let (reply, _) = match is_exact {
+            true => self.run_waiting(self.watch_key(watch)).await?,
+            false => self.run_waiting(self.watch(watch)).await?,
+        };
+        // The ring may have got an owner meanwhile, or the prefix may be private again.
+        self.publication().check_call(caller, &call)?;
+        Ok(reply)
     }
 
     /// Waits for a lock. Releases it at once if the client has disconnected in the meantime,

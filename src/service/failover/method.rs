@@ -70,7 +70,7 @@ impl Failover<'_> {
         if let Some(is_local) = is_local {
             self.store(is_local.then_some(LocalCertificate {})).await?;
         }
-        self.describe().await
+        self.describe(true).await
     }
 
     async fn check_host(&self, text: &str) -> Result<String, CallError> {
@@ -103,7 +103,10 @@ impl Failover<'_> {
         } else if own.any(|it| it.ip().to_string() == host) {
             "that is the address of one board; choose one that no device has, and that your router \
              does not hand out"
-        } else if self.service.keys().access == Access::Provisional {
+        } else if matches!(
+            self.service.keys().access,
+            Access::Provisional | Access::Closed
+        ) {
             "confirm the ring first, with `roundel key confirm`: until then anybody could send its \
              clients elsewhere"
         } else {
@@ -112,7 +115,7 @@ impl Failover<'_> {
         Err(CallError::Invalid(reason.into()))
     }
 
-    pub(crate) async fn describe(&self) -> Outcome {
+    pub(crate) async fn describe(&self, names_files: bool) -> Outcome {
         let (state, synced_ms) = match self.service.objects().pair_state().await {
             PairState::Ordinary => ("ordinary", None),
             PairState::Deciding => ("deciding", None),
@@ -135,7 +138,8 @@ impl Failover<'_> {
         let incomplete = self.service.objects().poll_incomplete().await;
         let view = json!({"on": NoFailover::get(&program, "").is_none(), "state": state,
             "synced_ms": synced_ms, "source": source,
-            "incomplete": incomplete.map(|it| json!({"count": it.count, "files": it.names})),
+            "incomplete": incomplete.map(|it| json!({"count": it.count,
+                "files": if names_files { it.names } else { Vec::new() }})),
             "address": host.map(|it| format!("{it}:{port}")),
             "name": self.state.has_mdns().then(|| format!("{LOCAL_NAME}:{port}")),
             "local": LocalCertificate::get(&program, "").is_some(),

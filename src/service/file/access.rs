@@ -61,12 +61,11 @@ impl Service {
         match caller {
             _ if self.is_bucket_public(bucket) => Ok(()),
             Caller::Limited(..) => self.check_bucket_reach(caller, bucket),
-            _ => self.authorize(caller, Scope::Write),
+            _ => self.check_files(caller),
         }
     }
 
-    /// Checks that a client may use all files without credentials. It needs the scope `write`,
-    /// because unauthenticated clients have the scope `read`.
+    /// Checks that a client may use all files without credentials.
     pub fn check_address(&self, request: &StreamRequest) -> Result<(), Denial> {
         let caller = self.identify_by_address(&request.head).caller;
         if is_forwarded(request.head.from.ip()) {
@@ -80,7 +79,7 @@ impl Service {
             }
             service
                 .check_privacy(caller, is_confidential)
-                .and(service.authorize(caller, Scope::Write))
+                .and(service.check_files(caller))
         };
         check().map(|()| request.account.depend_on(move || check().is_ok()))
     }
@@ -109,8 +108,24 @@ impl Service {
             _ if key.scope < needed => {
                 Err("this S3 key may only read; create another with `roundel key s3`".into())
             }
-            _ => Ok(()),
+            _ => {
+                let written = bucket.filter(|_| needed == Scope::Write);
+                written.inspect(|it| self.health().note_own_key(it));
+                Ok(())
+            }
         }
+    }
+
+    /// Checks that the S3 key which everybody knows may be used. That needs an open ring.
+    pub fn check_open_key(&self, bucket: Option<&BucketName>) -> Result<(), &'static str> {
+        let access = self.keys().access;
+        if let Some(bucket) = bucket.filter(|_| access.has_owner()) {
+            self.health().note_open_key(bucket);
+        }
+        (access == Access::Open).then_some(()).ok_or(
+            "only an open ring accepts the S3 key 'roundel', which everybody knows; create a key \
+             with `roundel key s3` or under Access on the web page, and use that",
+        )
     }
 
     /// Records that a client has uploaded a file with an S3 key.

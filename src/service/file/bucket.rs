@@ -137,7 +137,7 @@ impl Service {
         caller: Caller,
         fallback: Fallback,
     ) -> Result<Value, Failure> {
-        let sees_none = self.granted_scope(caller) < Scope::Write
+        let sees_none = self.check_files(caller).is_err()
             && self.reach(caller).is_none()
             && self.keys().access != Access::Open
             && self.public_buckets().is_empty();

@@ -95,6 +95,10 @@ impl Ring for ServiceRing {
         self.call_or_fall_back(call)
     }
 
+    async fn require_owner(&self) -> Result<(), CallError> {
+        Box::pin(self.0.ownership().require()).await
+    }
+
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
         self.0.board.sleep(duration)
     }

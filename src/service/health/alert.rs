@@ -67,6 +67,8 @@ pub enum AlertKind {
     TokenExpires,
     TokenRefused,
     KeyRefused,
+    /// Unauthenticated clients try to read keys that are not published.
+    ReadsRefused,
     /// An S3 key or a target is older than a revocation.
     SecretExposed,
 }
@@ -124,6 +126,7 @@ pub enum Action {
     /// Set a backup up again, or retire it.
     RenewBackup,
     PrintSheet,
+    PublishKeys,
     ReplaceToken,
     ReplaceKeys,
     ReplaceTarget,
@@ -236,6 +239,7 @@ impl Alert {
             AlertKind::BackupStopped => "A backup has stopped",
             AlertKind::SheetMissing => "A backup needs a new recovery sheet",
             AlertKind::KeyRefused => "A program that has an S3 key is refused",
+            AlertKind::ReadsRefused => "A device tries to read keys that are not published",
             AlertKind::Site => "The copy of a bucket at another site has a problem",
             AlertKind::TargetFails => "Notifications fail",
             AlertKind::TokenExpires => "A token that is in use expires",

@@ -17,6 +17,7 @@
 //! | `network`, `clock` | find an unstable board, a silent router, and a missing time |
 //! | `room`, `replica` | decide when room is low; find the problems that follow |
 //! | `s3_key` | finds the S3 keys that programs try in vain |
+//! | `guest` | finds the programs that are refused for lack of credentials |
 //! | `purchase` | which disks to buy, and what they gain |
 //! | `survey` | asks the other boards for their room, and for what only they know |
 //! | `unplug` | whether the data is replicated, and a board may be unplugged |
@@ -27,6 +28,7 @@ mod admission;
 mod alert;
 mod board;
 mod clock;
+mod guest;
 mod network;
 mod outage;
 pub mod problem;
@@ -218,6 +220,7 @@ impl<'a> Health<'a> {
             front_end.add_problems(service, &mut report);
         }
         service.program_alerts().add_s3_keys(&mut report);
+        self.add_guests(&mut report);
         service.backups().add_problems(&mut report);
         service.notifier().add_problems(&mut report);
         service.histories().add_problems(&mut report);

@@ -4,12 +4,15 @@
 //! boards exchange the last outcome of each key, and keep the newest in memory. If all restart,
 //! they forget it, which therefore resolves nothing.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use roundel_base::time::Time;
 
 use super::Health;
+use super::guest::{BUCKETS_MAX, OPEN_KEY};
 use super::problem::Refusal;
+use crate::Service;
 
 /// A program that has not tried for this long is no longer used. Some run only weekly.
 const AGE_MS_MAX: i64 = 8 * 86_400_000;
@@ -36,6 +39,19 @@ impl Uses {
         self.0.values().any(|it| it.0.is_some())
     }
 
+    /// Returns the names that begin with `prefix`.
+    pub(super) fn names_below(&self, prefix: &str) -> Vec<String> {
+        Vec::from_iter(self.0.keys().filter(|it| it.starts_with(prefix)).cloned())
+    }
+
+    /// Drops the outcomes of keys that do not exist, and the oldest of the key of open rings.
+    fn trim(&mut self, service: &Service) {
+        let mut open = self.names_below(OPEN_KEY);
+        open.sort_by_key(|name| Reverse(self.0[name].1));
+        open.truncate(BUCKETS_MAX);
+        (self.0).retain(|key, _| open.contains(key) || service.s3_key(key).is_some());
+    }
+
     fn last(&self, key: &str) -> Option<(Option<Refusal>, i64)> {
         self.0.get(key).copied()
     }
@@ -56,14 +72,15 @@ impl Health<'_> {
             Some(last) => *last = outcome,
             None => {
                 uses.0.insert(access_key.to_owned(), outcome);
-                uses.0.retain(|key, _| self.service.s3_key(key).is_some());
+                uses.trim(self.service);
             }
         }
     }
 
     /// Adds the outcomes of another board.
     pub(super) fn merge_key_outcomes(&self, theirs: &Outcomes) {
-        let (known, now) = (&mut self.state().key_uses.0, self.service.now().time);
+        let (uses, now) = (&mut self.state().key_uses, self.service.now().time);
+        let known = &mut uses.0;
         for (key, (refusal, relative_ms)) in theirs {
             let time_ms = ms(now) + relative_ms.clamp(&(-2 * AGE_MS_MAX), &0);
             let margin_ms = |old: Option<Refusal>| if old == *refusal { ECHO_MS_MAX } else { 0 };
@@ -74,7 +91,7 @@ impl Health<'_> {
                 known.insert(key.clone(), (*refusal, time_ms));
             }
         }
-        known.retain(|key, _| self.service.s3_key(key).is_some());
+        uses.trim(self.service);
     }
 
     /// Returns whether some board has had a request with a key since its start.

@@ -45,6 +45,9 @@ pub(super) struct Observations {
     has_missed_time: bool,
     #[serde(default)]
     pub(super) has_unused_disk: bool,
+    /// The prefixes that it has refused to unauthenticated clients.
+    #[serde(default)]
+    pub(super) refused_reads: Vec<String>,
 }
 
 impl Observations {
@@ -112,6 +115,7 @@ impl Health<'_> {
             problems: Some(problems),
             has_unused_disk: self.has_unused_disk(),
             has_missed_time: state.has_missed_time,
+            refused_reads: self.service.publication().refused(),
         };
         Some(serde_json::to_vec(&own).ok()?.into())
     }

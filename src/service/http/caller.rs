@@ -135,7 +135,7 @@ impl Service {
         let is_authenticated = matches!(&principal,
             Ok(principal) if !matches!(principal.caller, Caller::Stranger { .. }));
         let is_bounded = request.transport == Transport::Udp
-            && keys.access == Access::Keyed
+            && keys.access.has_owner()
             && !is_authenticated
             && !is_local(request);
         let notation = match &request.fields {
@@ -152,7 +152,7 @@ impl Service {
     /// Returns whether the response to a malformed datagram from `from` must not be larger than the
     /// datagram.
     pub fn is_bounded(&self, from: IpAddr) -> bool {
-        self.keys().access == Access::Keyed && !from.is_loopback()
+        self.keys().access.has_owner() && !from.is_loopback()
     }
 
     /// Returns whether the ring is private.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use roundel_base::access::{Access, Caller};
+use roundel_base::access::Caller;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 use roundel_base::rng::RngExt;
@@ -139,7 +139,7 @@ impl Service {
         if self.is_private() {
             return Err(super::privacy::post_refused());
         }
-        if matches!(caller, Caller::Stranger { .. }) && self.keys().access == Access::Keyed {
+        if matches!(caller, Caller::Stranger { .. }) && self.keys().access.has_owner() {
             return Err(Failure::new(
                 Code::Unauthorized,
                 "an unauthenticated client cannot redirect the reply; leave reply-to out, or use \

@@ -9,7 +9,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use roundel_base::access::{Caller, Scope};
+use roundel_base::access::Caller;
 use roundel_base::object::{BucketName, NameError, Object, ObjectName};
 use roundel_proto::object::history::Selector;
 use roundel_proto::object::{Attributes, Committed, Condition, ObjectError};
@@ -207,7 +207,7 @@ impl Service {
         caller: Caller,
     ) -> Result<(), Rejection> {
         self.check_privacy(caller, request.is_confidential())?;
-        self.check_scope(caller, Scope::Write)?;
+        self.check_files(caller)?;
         self.check_bucket_reach(caller, bucket)?;
         Ok(self.admit(request, has_credentials(caller)).await?)
     }
@@ -346,7 +346,7 @@ impl Service {
         }
         let has_bucket = objects.check_bucket(name.bucket()).await.is_ok();
         if !has_bucket {
-            objects.raise().await?;
+            objects.prepare_bucket().await?;
         }
         let uploaded = self.store_body(request, plan).await?;
         if expected_md5.is_some_and(|md5| md5 != uploaded.sums.md5) {

@@ -151,7 +151,8 @@ pub(super) const METHODS: &[Method] = &[
         )]),
         result: RESULT,
         doc: "Ends pairing and gives the online members a new cluster key. From then on, \
-             unauthenticated clients can only read, and all other boards need approval.",
+             unauthenticated clients read only what is published, and all other boards need \
+             approval.",
         run: Run::Board {
             call: |args| {
                 let seen = args.text_of("fingerprint")?;

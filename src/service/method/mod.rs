@@ -56,7 +56,7 @@ pub(crate) use shape::{json as encode_result, standing, type_name};
 pub use site::SiteMethod;
 #[doc(hidden)]
 pub use state::awaits_admission;
-pub(crate) use state::{View, events, is_waiting_to_join, render_view};
+pub(crate) use state::{View, events, is_waiting_to_join, node_events, render_view};
 pub(crate) use watch::watches_one_key;
 
 use roundel_base::call::{Call, Reply};

@@ -96,10 +96,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[Param::optional("after", "an event's sequence number")]),
         result: "{events: [{number, uptime_ms, time_ms, event, node, text, name?}]}",
         doc: "Shows recent events in the ring, as observed by this board since it started.",
-        run: Run::Here(|env, args| {
-            let after = args.number("after", 0, u64::MAX)?;
-            events(&env.journal, &env.journal.after(after.unwrap_or_default()))
-        }),
+        run: Run::Here(|env, args| node_events(env, args, false)),
     },
     Method {
         name: "get_node_config",
@@ -169,8 +166,16 @@ pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) ->
 pub(crate) fn is_waiting_to_join(env: &Environment, overview: &Overview) -> bool {
     let is_other = |(cluster, id, _): &(Name, Id, _)| *cluster == env.cluster_name && *id != env.id;
     (overview.members.len() <= 1 || awaits_admission(env, overview))
-        && env.entrance.keys.borrow().access == Access::Provisional
+        && asks(env, overview)
         && (env.discovered)().iter().any(is_other)
+}
+
+fn asks(env: &Environment, overview: &Overview) -> bool {
+    match env.entrance.keys.borrow().access {
+        Access::Provisional => true,
+        Access::Closed => crate::health::status_of(overview).admission.is_asking,
+        Access::Keyed | Access::Open => false,
+    }
 }
 
 /// Returns whether this board has asked to join a ring that is still on the LAN.
@@ -180,6 +185,12 @@ pub fn awaits_admission(env: &Environment, overview: &Overview) -> bool {
     };
     crate::health::status_of(overview).admission.is_asking
         && (env.discovered)().iter().any(is_outside)
+}
+
+/// Implements `get_node_events`. With `hides_names`, no event names a key or a bucket.
+pub(crate) fn node_events(env: &Environment, args: &super::Args<'_>, hides_names: bool) -> Outcome {
+    let after = args.number("after", 0, u64::MAX)?.unwrap_or_default();
+    events(&env.journal, &env.journal.read(after, hides_names))
 }
 
 /// Renders the result of `get_node_events`.

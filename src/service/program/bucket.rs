@@ -88,6 +88,11 @@ impl Service {
         catalog.public_buckets.iter().cloned().collect()
     }
 
+    /// Returns the prefixes of keys that the owner has published.
+    pub(crate) fn published_prefixes(&self) -> Vec<String> {
+        (self.catalog()).map_or_else(Vec::new, |it| it.published_prefixes.clone())
+    }
+
     /// Checks that the ring can keep S3 keys and marks.
     pub fn check_confirmed(&self) -> Result<(), Failure> {
         self.confirmed_key().map(drop)
@@ -137,9 +142,13 @@ impl Service {
             .map(|_| define::name(args))
             .transpose()?;
         let bucket = args.bucket("bucket")?;
-        self.check_confirmed()?;
+        let is_restore = define::flag(args, "restore")?;
+        // The last board of a closed ring cannot confirm it without removing the others.
+        if !(is_restore && self.keys().access.has_owner()) {
+            self.check_confirmed()?;
+        }
         let secret = hex::encode(&self.random_secret()[..SECRET_BYTES]);
-        if define::flag(args, "restore")? {
+        if is_restore {
             return self.make_restore_key(
                 S3Key {
                     secret,

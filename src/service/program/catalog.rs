@@ -19,7 +19,7 @@ use roundel_proto::schedule::zone;
 use roundel_script::Realm;
 use roundel_security::hex;
 
-use crate::setting::{Setting, Table};
+use crate::setting::{PublishedPrefix, Setting, Table};
 
 /// Precedes the listed id of a limited token.
 pub(super) const LIMITED: &str = "limited ";
@@ -338,6 +338,7 @@ pub(super) struct Catalog {
     /// The S3 keys, by their access key.
     pub(super) s3_keys: BTreeMap<String, S3Key>,
     pub(super) public_buckets: BTreeSet<BucketName>,
+    pub(super) published_prefixes: Vec<String>,
     /// The files that triggers watch, each as `BUCKET/PREFIX`.
     file_prefixes: Vec<String>,
     /// The key prefixes that triggers watch.
@@ -389,7 +390,11 @@ impl Catalog {
                     }
                 }
                 Kind::Zone => catalog.zone = ring_zone(program).map(|it| zone::rule(&it).into()),
-                Kind::Token => catalog.add_token(ListedToken::read(slot, definition)),
+                Kind::Token => {
+                    catalog.add_token(ListedToken::read(slot, definition));
+                    let published = PublishedPrefix::read(slot, definition);
+                    (catalog.published_prefixes).extend(published.map(|it| it.prefix));
+                }
                 Kind::Hook => {
                     let hook = read(text).map(|it: Hook| (it.digest, Arc::new(it)));
                     catalog.hooks.extend(hook);

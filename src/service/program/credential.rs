@@ -272,10 +272,7 @@ impl Service {
         let reason = match (keys.access, &keys.keyring) {
             (Access::Keyed, Some(keyring)) => return Ok(keyring.current.clone()),
             (Access::Open, _) => "an open ring has no owner; give it a cluster key first",
-            _ => {
-                "the ring is not confirmed yet; confirm it on the web page, or with `roundel key \
-                  confirm`"
-            }
+            _ => return Err(Failure::unconfirmed()),
         };
         Err(Failure::new(Code::Unauthorized, reason))
     }

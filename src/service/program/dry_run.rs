@@ -38,6 +38,7 @@ impl Service {
             let result = match method.run {
                 Run::Board { call, result } => {
                     let call = call(&args)?;
+                    self.publication().check_call(context.caller, &call)?;
                     match self.simulate(dry, &call).await? {
                         Some(reply) => result(self.env(), &args, reply)?,
                         None if change.is_some() => RawValue::NULL.to_owned(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 
-use roundel_base::access::Scope;
+use roundel_base::access::{Caller, Scope};
 use roundel_base::id::Id;
 use roundel_script::Realm;
 use roundel_wire::jsonrpc::{Code, Json};
@@ -123,7 +123,7 @@ impl Service {
             params: input,
             time_max: TIME_MAX,
             parallel: true,
-            rights: Scope::Read,
+            rights: Caller::Script(Scope::Read),
         };
         self.run_work(work, context.clone()).await
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use roundel_base::access::{Caller, Scope};
+use roundel_base::access::Scope;
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_script::queue::Source;
@@ -143,7 +143,8 @@ impl Service {
         waiting.push(running.name.clone());
         let context = CallContext {
             key_changes: Default::default(),
-            caller: Caller::Script(running.rights),
+            caller: running.rights,
+            is_relayed: false,
             from: running.context.from,
             token: running.context.token,
             hops: running.hops,

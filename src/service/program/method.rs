@@ -230,12 +230,7 @@ impl Service {
         let keys = self.keys();
         let key = match (&keys.access, &keys.keyring) {
             (Access::Keyed, Some(keyring)) => keyring.current.kid().0,
-            (Access::Provisional, _) => {
-                return refuse(
-                    "confirm the ring first, with `roundel key confirm`: until then an intruder \
-                     on the LAN could install scripts",
-                );
-            }
+            (Access::Provisional | Access::Closed, _) => return Err(Failure::unconfirmed()),
             _ => {
                 return refuse(
                     "an open cluster has no scripts, since anybody could define them; give it a \

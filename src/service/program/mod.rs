@@ -171,11 +171,6 @@ impl Service {
         exposure::Secrets(self)
     }
 
-    /// Returns whether anything was ever defined.
-    pub(super) fn has_program(&self) -> bool {
-        !self.env().program.borrow().entries.is_empty()
-    }
-
     /// Returns the number of members that are not known to support version 5 of the protocol
     /// between boards.
     pub(super) async fn outdated_members(&self) -> Result<usize, Failure> {

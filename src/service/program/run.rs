@@ -48,7 +48,7 @@ pub(super) struct Work {
     pub(super) params: String,
     pub(super) time_max: Duration,
     pub(super) parallel: bool,
-    pub(super) rights: Scope,
+    pub(super) rights: Caller,
 }
 
 /// The data of a script's failure.
@@ -112,9 +112,12 @@ impl Drop for RunGuard<'_> {
 }
 
 impl Service {
-    /// Returns the scope of a caller's run: the caller's own, but never admin.
-    pub(super) fn rights(&self, caller: Caller) -> Scope {
-        self.granted_scope(caller).min(Scope::Write)
+    /// Returns the rights of a caller's run: the caller's own, but never admin.
+    pub(super) fn rights(&self, caller: Caller) -> Caller {
+        match caller {
+            Caller::Stranger { .. } => caller,
+            _ => Caller::Script(self.granted_scope(caller).min(Scope::Write)),
+        }
     }
 
     /// Calls a method that is a script.
@@ -132,7 +135,7 @@ impl Service {
             params: params.unwrap_or(Json::NULL).text().to_owned(),
             time_max: Duration::from_millis(script.timeout),
             parallel: script.parallel,
-            rights: script.grant.unwrap_or_else(|| self.rights(context.caller)),
+            rights: (script.grant).map_or_else(|| self.rights(context.caller), Caller::Script),
         };
         self.run_work(work, context.clone())
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
-use roundel_base::access::Scope;
+use roundel_base::access::Caller;
 
 use crate::context::CallContext;
 
@@ -13,7 +13,7 @@ pub(super) struct Running {
     /// The run's number in the run log.
     pub(super) number: u64,
     pub(super) name: Arc<str>,
-    pub(super) rights: Scope,
+    pub(super) rights: Caller,
     /// The name under which its processor time and its requests to devices are counted.
     pub(super) account: Arc<str>,
     /// The context of the call that started the run.

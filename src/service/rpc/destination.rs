@@ -101,7 +101,7 @@ impl Service {
     /// Runs a request on the boards that its destination names.
     pub(crate) async fn dispatch(&self, request: &Request<'_>, context: &CallContext) -> Outcome {
         let is_forwarded = request.granted.is_some() || request.origin.is_some();
-        if is_forwarded && !matches!(context.caller, Caller::Relayed(_)) {
+        if is_forwarded && !context.is_relayed {
             return Err(Failure::params(
                 "members 'granted' and 'origin' are reserved for requests between boards; leave \
                  them out",
@@ -165,6 +165,7 @@ impl Service {
             return self.fan_out(request, context).await;
         };
         self.authorize_request(request, context.caller)?;
+        self.publication().check_call(context.caller, &call)?;
         let Some(watch) = Watch::of(&call) else {
             self.charge_copies(&call);
             return self.run_waiting(self.fan_out(request, context)).await;
@@ -176,7 +177,7 @@ impl Service {
             params["exact"] = true.into();
         }
         let text = params.to_string();
-        self.call_waiting(call, is_exact).await?;
+        self.call_waiting(call, is_exact, context.caller).await?;
         let params = Json::parse(&text).ok();
         let request = Request {
             params: params.map(params_of).unwrap_or_default(),
@@ -270,6 +271,7 @@ impl Service {
             _ => {
                 let caller = Caller::Relayed(request.granted.unwrap_or(Scope::Read));
                 let context = CallContext {
+                    is_relayed: true,
                     hops: request.hops,
                     dry: request.dry.then(Arc::default),
                     ..CallContext::from(caller).with_origin(request.origin.as_deref())
@@ -401,11 +403,8 @@ impl Service {
                  that board directly",
             ));
         }
-        // Older boards reject unknown JSON members.
-        let names_origin =
-            (self.has_program() || context.has_token()) && self.outdated_members().await? == 0;
         let text = Request {
-            origin: names_origin.then(|| context.origin().into()),
+            origin: Some(context.origin().into()),
             method: request.method.clone(),
             params_text: request.params_text,
             id: request.id,

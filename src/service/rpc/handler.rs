@@ -15,7 +15,21 @@ pub(super) fn start<'a>(
     context: &'a CallContext,
 ) -> Option<BoxFuture<'a, Outcome>> {
     match method.name {
-        "get_failover" => Some(Box::pin(async { service.failover().describe().await })),
+        "get_failover" => Some(Box::pin(async {
+            service
+                .failover()
+                .describe(service.may_use_files(context.caller))
+                .await
+        })),
+        "get_node_events" if service.publication().restricts(context.caller) => {
+            Some(Box::pin(async {
+                crate::method::node_events(service.env(), args, true)
+            }))
+        }
+        "get_published" => Some(Box::pin(async { service.publication().describe() })),
+        "set_published" => Some(Box::pin(async {
+            service.publication().change(args, context).await
+        })),
         "set_failover" => Some(Box::pin(async { service.failover().change(args).await })),
         "get_erasure" => Some(Box::pin(Erasure::new(service).describe())),
         "retire_board" => Some(Box::pin(Erasure::new(service).retire())),

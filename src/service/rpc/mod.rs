@@ -25,7 +25,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
-use roundel_base::access::{Caller, Scope};
+use roundel_base::access::{Access, Caller, Scope};
 use roundel_script::BoxFuture;
 
 use roundel_base::call::{CallError, WriteOutcome};
@@ -234,6 +234,9 @@ impl Service {
                 return Some(answer);
             }
             if let Some(answer) = self.health().answer(&request).await {
+                return Some(answer);
+            }
+            if let Some(answer) = self.ownership().answer(&request).await {
                 return Some(answer);
             }
             if let Some(answer) = self.notifier().answer(&request).await {
@@ -468,12 +471,25 @@ impl Service {
     ) -> Outcome {
         let args = Args::bind(method, request)?;
         let is_dry = is_dry(method, &args, context);
-        let run = || self.run_bound(method, &args, context);
+        let run = || self.run_owned(method, &args, context);
         let changes = method.replaces_key().then_some(&context.key_changes);
         changes.inspect(|it| it.note_start());
         let outcome = self.run_audited(method, context, is_dry, run).await;
         changes.inspect(|it| it.note_end());
         outcome
+    }
+
+    /// Runs a method under the rules of ownership. Those on the board are checked as calls.
+    async fn run_owned(&self, method: &Method, args: &Args<'_>, context: &CallContext) -> Outcome {
+        if !matches!(method.run, Run::Board { .. }) {
+            self.publication()
+                .check_method(context.caller, method, args)?;
+            if method.changes() && self.keys().access != Access::Keyed {
+                let (ownership, run) = (self.ownership(), || self.run_bound(method, args, context));
+                return Box::pin(ownership.run_confirming(context, run)).await;
+            }
+        }
+        self.run_bound(method, args, context).await
     }
 
     async fn run_bound(&self, method: &Method, args: &Args<'_>, context: &CallContext) -> Outcome {

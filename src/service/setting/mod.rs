@@ -34,6 +34,8 @@ impl Table {
     pub(crate) const EXPOSED: Table = Table(Kind::Token, "token//exposed");
     pub(crate) const BACKUPS: Table = Table(Kind::Token, "token//backup/");
     pub(crate) const BACKUP_DECISIONS: Table = Table(Kind::Token, "token//backup-decision/");
+    pub(crate) const PUBLISHED: Table = Table(Kind::Token, "token//published/");
+    pub(crate) const WITHHELD: Table = Table(Kind::Token, "token//withheld");
     pub(crate) const HOOKS: Table = Table(Kind::Hook, "hook/");
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
@@ -88,6 +90,16 @@ pub(crate) struct ProxyTrust {}
 
 impl Setting for ProxyTrust {
     const TABLE: Table = Table::PROXY_TRUST;
+}
+
+/// Unauthenticated clients may read the keys that begin with this.
+#[derive(Serialize, serde::Deserialize)]
+pub(crate) struct PublishedPrefix {
+    pub(crate) prefix: String,
+}
+
+impl Setting for PublishedPrefix {
+    const TABLE: Table = Table::PUBLISHED;
 }
 
 fn definition_of<T: Setting>(value: &T, author: Author) -> Result<Definition, CallError> {

@@ -11,7 +11,7 @@ use base64::Engine;
 use serde_json::value::RawValue;
 use ssdp_client::URN;
 
-use roundel_base::access::{Access, Caller, Scope};
+use roundel_base::access::{Caller, Scope};
 use roundel_wire::jsonrpc::{Code, Json, Message, Request as RpcRequest};
 use roundel_wire::soap::{self, Call, SoapError};
 use roundel_wire::xml::XmlError;
@@ -177,7 +177,7 @@ impl Service {
                 "a UPnP client on another machine may not change the ring's boards; run `roundel \
                  join` or `roundel leave` on the board itself, or use the web page as its owner"
             }
-            Caller::Stranger { .. } if self.keys().access == Access::Keyed => {
+            Caller::Stranger { .. } if self.keys().access.has_owner() => {
                 "on a confirmed ring, a UPnP client on another machine can only read; to write, \
                  create a webhook under Access on the web page, and request its URL"
             }
@@ -454,6 +454,7 @@ mod tests {
             code,
             message: "told by another board".into(),
             data: None,
+            needs_confirmation: false,
         };
         for (rpc, expected) in [
             (-32_002, code::NOT_AUTHORIZED),

@@ -89,10 +89,10 @@ fn fill(page: &mut String, name: &str, env: &Environment, overview: Option<&Over
 /// text.
 fn banner(access: Access) -> &'static str {
     match access {
-        Access::Keyed => "",
+        Access::Keyed | Access::Closed => "",
         Access::Provisional => {
-            "<div data-tone=\"warn\"><p>This ring trusts everyone on this network until you \
-             confirm it.</p></div>"
+            "<div data-tone=\"warn\"><p>This ring has no owner yet, so everyone on this network \
+             can read and write its keys.</p></div>"
         }
         Access::Open => {
             "<div data-tone=\"bad\"><p>This ring is open: anyone who can reach it can change \

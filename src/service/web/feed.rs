@@ -170,6 +170,7 @@ impl Service {
     pub fn record_event(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
         let recorded = self.env().journal.note(now, event);
         self.shared.feed.wakeup.notify_one();
+        self.ownership().note_event();
         recorded
     }
 
@@ -253,7 +254,7 @@ impl Service {
 
     /// Writes the events after number `after`, and returns the number of the last one.
     fn write_events(&self, text: &mut String, after: u64) -> Option<u64> {
-        let entries = self.env().journal.after(after);
+        let entries = (self.env().journal).read(after, self.publication().restricts(GUEST));
         let last = entries.last()?.number;
         write_message(
             text,

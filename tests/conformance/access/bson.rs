@@ -40,7 +40,7 @@ async fn a_value_put_in_one_encoding_is_read_in_the_other() {
     let value = doc! {
         "whole": 7, "long": i64::MAX, "half": 0.5, "text": "ä\n", "list": [true, Bson::Null, {}],
     };
-    let put = call("a", "put", doc! {"key": "k", "value": value.clone()});
+    let put = call("a", "put", doc! {"key": "public/k", "value": value.clone()});
     let answer = parse_bson(&harness.handle(&bson_request(&put)).await);
     assert_eq!(answer.get("id"), Some(&Bson::from("a")));
     assert_eq!(
@@ -48,7 +48,7 @@ async fn a_value_put_in_one_encoding_is_read_in_the_other() {
         Some(&Bson::Int32(1))
     );
 
-    let answer = harness.handle(&rpc_request(&get(1, "k"))).await;
+    let answer = harness.handle(&rpc_request(&get(1, "public/k"))).await;
     assert_eq!(answer.content_type, "application/json");
     let text = std::str::from_utf8(&answer.body).unwrap();
     let stored = concat!(
@@ -60,12 +60,17 @@ async fn a_value_put_in_one_encoding_is_read_in_the_other() {
     // A JSON request can ask for a BSON response.
     let fields = [JSON, ("Accept", BSON)];
     let answer = harness
-        .handle(&request("POST", "/rpc", &fields, get(1, "k").to_string()))
+        .handle(&request(
+            "POST",
+            "/rpc",
+            &fields,
+            get(1, "public/k").to_string(),
+        ))
         .await;
     let answer = parse_bson(&answer);
     let result = answer.get_document("result").unwrap();
     assert_eq!(result.get_document("value").ok(), Some(&value));
-    let form = "/rpc?jsonrpc&method=get&encode=none&params=%5B%22k%22%5D";
+    let form = "/rpc?jsonrpc&method=get&encode=none&params=%5B%22public%2Fk%22%5D";
     let answer = harness
         .handle(&request("GET", form, &[("Accept", BSON)], ""))
         .await;
@@ -81,14 +86,18 @@ async fn base64_members_are_binary_in_bson() {
         subtype: BinarySubtype::Generic,
         bytes: vec![0, 1, 2, 255],
     };
-    let put = call(1, "put", doc! {"key": "k", "value_base64": bytes.clone()});
+    let put = call(
+        1,
+        "put",
+        doc! {"key": "public/k", "value_base64": bytes.clone()},
+    );
     assert_eq!(harness.handle(&bson_request(&put)).await.status, 200);
-    let answer = harness.handle(&rpc_request(&get(1, "k"))).await;
+    let answer = harness.handle(&rpc_request(&get(1, "public/k"))).await;
     let text = std::str::from_utf8(&answer.body).unwrap();
     assert!(text.contains(r#""value_base64":"AAEC/w==""#), "{text}");
     let answer = parse_bson(
         &harness
-            .handle(&bson_request(&call(2, "get", doc! {"key": "k"})))
+            .handle(&bson_request(&call(2, "get", doc! {"key": "public/k"})))
             .await,
     );
     let result = answer.get_document("result").unwrap();

@@ -26,7 +26,8 @@ async fn an_unauthenticated_client_leaves_no_job_or_delay_through_another_board(
         (call["dest"], call["forward"]) = (json!(other), json!(true));
         assert_unauthorised(&harness.handle(&rpc_request(&call)).await);
     }
-    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "set_delay", "params": delay});
+    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "set_delay", "params": delay,
+        "dry": true});
     let (.., reason) = refusal(&harness.handle(&from_local(rpc_request(&call))).await);
-    assert!(reason.contains("confirm the ring first"), "{reason}");
+    assert!(reason.contains("not confirmed yet"), "{reason}");
 }

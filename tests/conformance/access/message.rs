@@ -26,10 +26,10 @@ fn signed(client: &mut Client, open: &str, target: &str) -> Request {
 #[tokio::test]
 async fn unauthenticated_clients_have_the_same_rights_as_over_http() {
     let harness = keyed_harness();
-    let put_it = message(r#"{"do":"put","data":{"key":"a","value":1}}"#);
+    let put_it = message(r#"{"do":"put","data":{"key":"public/a","value":1}}"#);
     let refused = json_body(&harness.handle(&put_it).await);
     assert_eq!(refused["data"]["code"], -32002, "{refused}");
-    let get_it = message(r#"{"do":"get","data":{"key":"a"}}"#);
+    let get_it = message(r#"{"do":"get","data":{"key":"public/a"}}"#);
     assert_eq!(
         json_body(&harness.handle(&get_it).await)["status"],
         "not-found"

@@ -143,8 +143,10 @@ fn padded(bytes: &Bytes, padding: usize) -> Bytes {
 #[tokio::test]
 async fn unauthenticated_client_that_pads_its_request_is_answered() {
     let harness = keyed_harness();
-    harness.handle(&from_local(rpc_request(&put(1, "a")))).await;
-    let bare = datagram(&rpc_request(&get(1, "a")), &[]);
+    harness
+        .handle(&from_local(rpc_request(&put(1, "public/a"))))
+        .await;
+    let bare = datagram(&rpc_request(&get(1, "public/a")), &[]);
     let answer = send_datagram(&harness, &bare).await.answer.unwrap();
     assert_eq!(Response::parse(&answer).unwrap().status, 413);
     let answer = send_datagram(&harness, &padded(&bare, 300))
@@ -153,7 +155,7 @@ async fn unauthenticated_client_that_pads_its_request_is_answered() {
         .unwrap();
     let answer = Response::parse(&answer).unwrap();
     assert_eq!(answer.status, 200, "{answer:?}");
-    let refused = send_datagram(&harness, &datagram(&rpc_request(&put(1, "a")), &[]))
+    let refused = send_datagram(&harness, &datagram(&rpc_request(&put(1, "public/a")), &[]))
         .await
         .answer
         .unwrap();
@@ -222,8 +224,10 @@ async fn forgeable_source_address_does_not_count_as_local() {
 #[tokio::test]
 async fn get_whose_response_is_larger_succeeds_with_the_advised_padding() {
     let harness = keyed_harness();
-    harness.handle(&from_local(rpc_request(&put(1, "a")))).await;
-    let request = rpc_request(&get(1, "a"));
+    harness
+        .handle(&from_local(rpc_request(&put(1, "public/a"))))
+        .await;
+    let request = rpc_request(&get(1, "public/a"));
     let send = async |bytes: &Bytes| {
         let answer = send_datagram(&harness, bytes).await.answer.unwrap();
         String::from_utf8(answer.to_vec()).unwrap()

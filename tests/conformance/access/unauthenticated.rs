@@ -108,8 +108,10 @@ async fn loopback_does_what_the_configuration_grants() {
 #[tokio::test]
 async fn batch_runs_permitted_calls_and_refuses_the_rest() {
     let harness = keyed_harness();
-    harness.handle(&from_local(rpc_request(&put(1, "a")))).await;
-    let batch = json!([get(1, "a"), put(2, "a"), get(3, "a"),
+    harness
+        .handle(&from_local(rpc_request(&put(1, "public/a"))))
+        .await;
+    let batch = json!([get(1, "public/a"), put(2, "public/a"), get(3, "public/a"),
         {"jsonrpc": "2.0", "method": "put", "params": {"key": "b", "value": 1}}]);
     let answer = harness.handle(&rpc_request(&batch)).await;
     let body: Value = serde_json::from_slice(&answer.body).unwrap();

@@ -15,7 +15,7 @@ use super::{Caller, Transport, UNAUTHORIZED, key};
 
 fn delta() -> Value {
     let data = json!({"p": {"a": 1}});
-    json!({"type": "pncounter", "key": "delta/table", "timestamp": 1_000_000, "data": data})
+    json!({"type": "pncounter", "key": "public/delta/table", "timestamp": 1_000_000, "data": data})
 }
 
 /// Tries every request with the scope that the table grants, and returns the differences.
@@ -23,7 +23,7 @@ pub(super) fn compare(caller: &mut Caller<'_>, cell: &str) -> Vec<String> {
     let (granted, route) = (Scope::from_word(cell), caller.route);
     let mut wrong = Vec::new();
     for (method, target, needed) in [
-        ("GET", "/crdt/delta?prefix=delta/", Scope::Read),
+        ("GET", "/crdt/delta?prefix=public/delta/", Scope::Read),
         ("POST", "/crdt/delta", Scope::Write),
     ] {
         let (status, _) = caller.request(method, target, &delta().to_string());
@@ -52,7 +52,7 @@ fn compare_frames(
     granted: Option<Scope>,
 ) -> Vec<String> {
     // A sync that names `after` is not limited in rate.
-    let sync = json!({"prefix": "delta/", "after": "delta/"});
+    let sync = json!({"prefix": "public/delta/", "after": "public/delta/"});
     let mut wrong = Vec::new();
     for (kind, mut message, needed, answer) in [
         (DELTA, delta(), Scope::Write, ACK),

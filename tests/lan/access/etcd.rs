@@ -246,6 +246,9 @@ fn etcd_access_matches_table_for_every_caller_and_route() {
     (0..2).for_each(|board| give_key(&lab, board, 1));
     std::fs::write(lab.directory().join("n2.toml"), "loopback = \"read\"\n").expect("room");
     let nodes = ring::form(&lab, 0..2);
+    nodes[0]
+        .call("set_published", json!(["strong/a", true]))
+        .expect("the ring is keyed");
     let mut routes = routes(&lab, nodes[0].endpoint().port());
     // IPv6 and the board's own address are classified by the same code for all protocols.
     routes.dedup_by_key(|(_, route)| route.column);

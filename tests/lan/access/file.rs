@@ -78,8 +78,7 @@ const BACKUP_ROUTES: [(&str, &str, u16); 9] = [
     ("GET", "zip", 423),
 ];
 
-/// What each S3 key may do in the buckets `closed` and `shown`. `address` means the rights of an
-/// unauthenticated client at the sender's address.
+/// What each S3 key may do in the buckets `closed` and `shown`.
 const S3_GRANTS: [(&str, &str, &str); 8] = [
     ("write", "write", "write"),
     ("read", "read", "read"),
@@ -88,7 +87,7 @@ const S3_GRANTS: [(&str, &str, &str); 8] = [
     ("wrong-secret", "-", "-"),
     ("unknown", "-", "-"),
     ("removed", "-", "-"),
-    ("roundel", "address", "address"),
+    ("roundel", "-", "-"),
 ];
 
 /// The share link and the S3 keys of the ring.
@@ -169,7 +168,7 @@ impl Files {
         match caller.name {
             "nobody" => {
                 wrong.extend(compare_media(caller));
-                wrong.extend(self.compare_s3(caller, cell, needs_tls));
+                wrong.extend(self.compare_s3(caller, needs_tls));
             }
             "foreign-host" | "foreign-origin" => {
                 for (key, expected) in [("write", 200), ("roundel", 403)] {
@@ -194,7 +193,7 @@ impl Files {
         assert_eq!(call("set_bucket", json!(["shown"]))["public"], false);
     }
 
-    fn compare_s3(&self, caller: &mut Caller<'_>, cell: &str, needs_tls: bool) -> Vec<String> {
+    fn compare_s3(&self, caller: &mut Caller<'_>, needs_tls: bool) -> Vec<String> {
         let mut wrong = Vec::new();
         let (status, body) = caller.request("GET", "/closed/a.jpg", "");
         if status < 400 || body.contains(CONTENT) {
@@ -202,12 +201,9 @@ impl Files {
         }
         for (key, closed, shown) in S3_GRANTS {
             for (bucket, grant) in [("closed", closed), ("shown", shown)] {
-                let granted = match (grant, Scope::from_word(cell)) {
-                    ("-", _) => None,
-                    ("address", Some(Scope::Write | Scope::Admin)) => Some(Scope::Write),
-                    _ if needs_tls || grant == "address" => {
-                        (bucket == "shown").then_some(Scope::Read)
-                    }
+                let granted = match grant {
+                    "-" => None,
+                    _ if needs_tls => (bucket == "shown").then_some(Scope::Read),
                     _ => Scope::from_word(grant),
                 };
                 for (method, path, needed, expected) in [

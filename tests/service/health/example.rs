@@ -181,7 +181,11 @@ fn software() -> Vec<Problem> {
         Access::TargetFails { name: "ntfy".into(), id: "2c3d".into(), failures: 5 },
         Access::NearLimit { table: Table::S3Keys, used: 103, max: 128 },
     ];
-    [all(releases), all(strong), all(scripts), all(access)].concat()
+    let guests = [
+        Guest::Reads { prefixes: vec!["lamp".into(), "sensor/".into()] },
+        Guest::OpenKey { buckets: vec!["laptop".into()] },
+    ];
+    [all(releases), all(strong), all(scripts), all(access), all(guests)].concat()
 }
 
 #[rustfmt::skip]

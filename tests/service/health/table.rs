@@ -103,6 +103,8 @@ pub(super) const ROWS: &[Row] = &[
         call("confirm_sheet", json!([PRIVATE])).await),
     row!(key_refused, needs_you, ["S3 key private is refused", "Resolved"],
         credential::log_in(FIRST, &credential::make_key().await, false).await, remove_key().await),
+    row!(reads_refused, degraded, ["may not read the keys 'private/'", "Resolved"],
+        read_as_guest().await, call("set_published", json!(["private/", true])).await),
     row!(secret_exposed, needs_you, ["can still notify webhook", "Resolved"],
         call("rotate_key", json!({"now": true})).await,
         call("keep_credential", json!({"target": "webhook"})).await),
@@ -403,4 +405,11 @@ async fn repair_disks() {
         );
     }
     FAULTS.with_borrow_mut(|it| it.disks.clear());
+}
+
+async fn read_as_guest() {
+    let mut request = client::request("GET /kv/private/code", Bytes::new());
+    request.from = "10.0.0.99:9".parse().unwrap();
+    let answer = SECOND_BOARD.spawn(async move |it| it.handle(&request).await.status);
+    assert_eq!(answer.await.unwrap(), 401);
 }

@@ -29,7 +29,7 @@ pub(super) trait Host: Send + Sync {
     /// Checks that the client may still read.
     fn check_access(&self) -> Result<(), RpcError>;
 
-    /// Returns whether the client's token covers these keys.
+    /// Returns whether the client may read these keys.
     fn may_watch(&self, keys: &KeyRange) -> bool;
 
     /// Charges the client for one watch. `None` if a limit is reached.

@@ -32,10 +32,11 @@ mod window;
 
 use std::time::Duration;
 
-use roundel_base::access::Scope;
+use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, CallError, Reply, StrongCall, Unavailability};
 use roundel_base::limit;
 use roundel_base::strong::etcd::{EtcdCall, EtcdReply, EventQuery, KeyRange};
+use roundel_base::sync::lock;
 use roundel_script::BoxFuture;
 
 pub(crate) use hub::Hub;
@@ -97,12 +98,21 @@ impl Host for Session {
     }
 
     fn check_access(&self) -> Result<(), RpcError> {
+        for prefix in lock(&self.watched).iter() {
+            (self.service.publication()).check_prefix(self.client.caller, prefix)?;
+        }
         Session::check_access(self, Scope::Read)
     }
 
     fn may_watch(&self, keys: &KeyRange) -> bool {
-        let reach = self.service.reach(self.client.caller);
-        reach.is_none_or(|it| it.has_range(keys))
+        let caller = self.client.caller;
+        if matches!(caller, Caller::Stranger { .. }) {
+            let prefix = self.service.publication().check_range(caller, keys);
+            return prefix.map(|it| lock(&self.watched).insert(it)).is_ok();
+        }
+        self.service
+            .reach(caller)
+            .is_none_or(|it| it.has_range(keys))
     }
 
     fn admit_watch(&self) -> Option<Charge> {

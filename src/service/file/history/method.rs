@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::{Value, json};
 
-use roundel_base::access::{Caller, Scope};
+use roundel_base::access::Caller;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
 use roundel_base::object::history::{Settings, VersionId, Versioning};
@@ -53,7 +53,7 @@ impl Histories<'_> {
 
     /// Checks that a caller may read a bucket's history, which is never public.
     pub(crate) fn check_reader(&self, caller: Caller, bucket: &BucketName) -> Result<(), Denial> {
-        self.service.check_scope(caller, Scope::Write)?;
+        self.service.check_files(caller)?;
         self.service.check_bucket_reach(caller, bucket)
     }
 

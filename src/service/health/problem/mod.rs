@@ -7,6 +7,7 @@ mod access;
 mod backup;
 mod data;
 mod disk;
+mod guest;
 mod membership;
 mod network;
 mod outage;
@@ -20,6 +21,7 @@ pub use access::{Access, Refusal, Table, TokenEnd};
 pub use backup::{Backup, Change, JobFault};
 pub use data::Data;
 pub use disk::Disk;
+pub use guest::Guest;
 pub use membership::{COST_OF_JOINING, Membership, Waiter};
 pub use network::Network;
 pub use outage::{Impact, Offline, Outage};
@@ -63,7 +65,8 @@ macro_rules! subjects {
 }
 
 subjects!(
-    Access, Backup, Data, Disk, Membership, Network, Outage, Release, Room, Script, Strong, System
+    Access, Backup, Data, Disk, Guest, Membership, Network, Outage, Release, Room, Script, Strong,
+    System
 );
 
 impl From<Alert> for Problem {

@@ -171,7 +171,7 @@ impl Service {
                 let refuse = |why| Failure::params(format!("device '{name}': {why}"));
                 exchange.request(&device).map_err(refuse)?;
             }
-            if running.rights == Scope::Read && !call.is_read_only() {
+            if self.granted_scope(running.rights) == Scope::Read && !call.is_read_only() {
                 return Err(Failure::params(
                     "this run is read-only and cannot change a device; define its method with \
                      grant = \"write\"",
