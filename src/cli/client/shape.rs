@@ -176,7 +176,8 @@ pub struct Cluster {
     /// "full": `nodes` lists all boards. "partial": only the neighbours of the queried board.
     #[serde(default)]
     pub mode: Option<String>,
-    /// The access level, which limits unauthenticated clients: "keyed", "provisional" or "open".
+    /// The access level, which limits unauthenticated clients: "keyed", "closed",
+    /// "provisional" or "open".
     #[serde(default)]
     pub access: Option<String>,
     /// Whether the ring is private.

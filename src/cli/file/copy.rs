@@ -204,6 +204,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let summary = summary(&batch, started.elapsed().as_millis() as u64, detail, verb);
         batch.print(&summary);
     }
+    session.report_new_owner().await;
     batch.finish(verb)?;
     session.check_complete()
 }

@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use super::state;
 use crate::client::args::ClientArgs;
 use crate::client::credential::Credential;
-use crate::client::rpc::{Answer, Client, RequestBody, RpcError};
+use crate::client::rpc::{Answer, Client, HAS_OWNER, RequestBody, RpcError};
 use crate::client::shape::{ClusterState, NodeState};
 use crate::client::target;
 use crate::client::tls::Tls;
@@ -68,6 +68,8 @@ struct Ring {
     /// The board that the arguments selected, then the other online boards.
     boards: Vec<(SocketAddr, Tls)>,
     credential: Credential,
+    /// The ring had no owner when the command began.
+    had_no_owner: bool,
     /// The index of the board to use, so that only one session has to wait for a failed board.
     current: AtomicUsize,
     /// Set if a listing came from one board alone: the time up to which it has every write.
@@ -116,6 +118,10 @@ impl Stat {
     }
 }
 
+fn has_no_owner(state: &ClusterState) -> bool {
+    state.cluster.access.as_deref() == Some("provisional")
+}
+
 impl Session {
     /// Connects to the board that the arguments select, and learns the other boards.
     pub(super) async fn connect(args: &ClientArgs) -> Result<Self, Failure> {
@@ -152,6 +158,7 @@ impl Session {
         Ok(Session::on(Arc::new(Ring {
             boards,
             credential,
+            had_no_owner: has_no_owner(&state),
             current: AtomicUsize::new(0),
             synced_ms: OnceLock::new(),
             may_degrade: OnceLock::new(),
@@ -164,6 +171,7 @@ impl Session {
         Session::on(Arc::new(Ring {
             boards: vec![(address, Tls::Off)],
             credential: Credential::None,
+            had_no_owner: false,
             current: AtomicUsize::new(0),
             synced_ms: OnceLock::new(),
             may_degrade: OnceLock::new(),
@@ -180,6 +188,17 @@ impl Session {
             ring,
             board,
             client,
+        }
+    }
+
+    /// Says so if the command has given the ring an owner, by creating its first bucket.
+    pub(super) async fn report_new_owner(&mut self) {
+        if self.ring.had_no_owner
+            && let Ok(state) = self.client.call_as("get_cluster_state", &json!({})).await
+            && !has_no_owner(&state)
+        {
+            clear_line();
+            note(HAS_OWNER);
         }
     }
 

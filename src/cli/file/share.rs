@@ -1,4 +1,4 @@
-//! `roundel share`: makes a link to one file, or makes a bucket public or private.
+//! `roundel share`: makes a link to one file, or makes a bucket or some keys public or private.
 
 use std::io::Write;
 use std::time::Duration;
@@ -24,13 +24,16 @@ Anybody who has the link and can reach the board can download the file. The link
 file is replaced, the token that made it ends, or a day after the cluster key is rotated.
 
 Anybody on the LAN can read and list a public bucket, and televisions show its videos, music and \
-pictures. --public, --private and --end-all require admin access.
+pictures. The keys below public/ can always be read without credentials, and keys:PREFIX publishes \
+others. keys: alone lists the published prefixes. --public, --private and --end-all require admin \
+access.
 
 Examples:
   roundel share ring:photos/2026/a.jpg --expires 12h
-  roundel share ring:videos --public")]
+  roundel share ring:videos --public
+  roundel share keys:sensor/ --public")]
 pub(crate) struct Args {
-    /// The file to share, or with --public or --private a bucket.
+    /// The file to share, or with --public or --private a bucket or keys:PREFIX.
     #[arg(value_name = "ring:BUCKET/KEY", required_unless_present = "end_all")]
     location: Option<String>,
     /// End all links that exist now.
@@ -39,10 +42,10 @@ pub(crate) struct Args {
     /// How long the link is valid, such as 45m, 12h or 30d.
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = span::parse)]
     expires: Duration,
-    /// Let anybody read the whole bucket.
+    /// Let anybody read the whole bucket, or all keys with the prefix.
     #[arg(long, conflicts_with_all = ["expires", "private"])]
     public: bool,
-    /// Require credentials to read the bucket, as for a new one.
+    /// Require credentials to read the bucket or the keys, as for new ones.
     #[arg(long, conflicts_with = "expires")]
     private: bool,
     #[command(flatten)]
@@ -57,6 +60,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let Some(location) = &args.location else {
         return end_all(&args.client, out).await;
     };
+    if let Some(prefix) = location.strip_prefix("keys:") {
+        return publish(prefix, &args, out).await;
+    }
     let location = Location::parse(location, "list the files with `roundel ls`")?;
     let (bucket, is_for_bucket) = (location.bucket.as_str(), args.public || args.private);
     if is_for_bucket && !location.key.is_empty() {
@@ -110,6 +116,36 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
         None => "the link does not expire, because every file of an open ring is public".to_owned(),
     });
+    Ok(())
+}
+
+/// Publishes the keys with a prefix or makes them private, or else lists the published prefixes.
+async fn publish(prefix: &str, args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let (method, params) = match (args.public || args.private, prefix) {
+        (true, _) => (
+            "_set_published",
+            json!({"prefix": prefix, "public": args.public}),
+        ),
+        (false, "") => ("_get_published", json!({})),
+        (false, _) => {
+            let next = "add --public to let anybody on the LAN read them, or --private";
+            return Err(Failure::usage("keys have no links", next));
+        }
+    };
+    let mut client = target::connect(&args.client).await?;
+    let result: Value = client.call_as(method, &params).await?;
+    let shown = escaped(prefix);
+    match (args.client.json, args.public, args.private) {
+        (true, ..) => writeln!(out, "{result}")?,
+        (_, true, _) if prefix.is_empty() => writeln!(out, "anybody can now read ALL keys")?,
+        (_, true, _) => writeln!(out, "anybody can now read the keys that begin with {shown}")?,
+        _ => {
+            for prefix in result["prefixes"].as_array().into_iter().flatten() {
+                let prefix = escaped(prefix.as_str().unwrap_or_default());
+                writeln!(out, "published: keys:{prefix}")?;
+            }
+        }
+    }
     Ok(())
 }
 

@@ -33,9 +33,7 @@ pub(super) struct ApartArgs {
 /// Makes a board that is alone ask to join another ring.
 pub(super) async fn join(args: &JoinArgs, out: &mut Out) -> Result<(), Failure> {
     let mut board = target::connect(&args.client).await?;
-    note(&format!(
-        "{COST_OF_JOINING} Until it is accepted, anyone on the LAN can read and change its data."
-    ));
+    note(COST_OF_JOINING);
     if !args.yes {
         let address = board.address();
         crate::remove::ask(&format!("Let the board at {address} join another ring?"))?;

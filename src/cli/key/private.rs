@@ -13,7 +13,8 @@ use crate::output::out::{Out, escaped, note};
 /// The description of a private ring in the output.
 pub(crate) const PRIVATE: &str =
     "private: clients need the cluster key, a token or the owner's password, and use TLS";
-const PUBLIC: &str = "not private: anybody who can reach a board can read every value";
+const PUBLIC: &str =
+    "not private: anybody who can reach a board can see its state and what is published";
 
 /// Arguments of `roundel key private`.
 #[derive(Debug, clap::Args)]

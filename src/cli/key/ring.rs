@@ -261,7 +261,7 @@ async fn call_and_show(request: &KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     if state.as_ref().is_ok_and(|it| it.members < members.len()) {
         advice.extend(describe_left_out(&mut board, members).await);
     }
-    if let Some(before) = previous_state.filter(|it| it.access == "provisional" && !client.json) {
+    if let Some(before) = previous_state.filter(|it| it.access != "keyed" && !client.json) {
         let digits = (before.fingerprint.as_deref())
             .map_or_else(String::new, |it| format!("fingerprint {}, ", escaped(it)));
         let count = state.as_ref().map_or(before.members, |it| it.members);
@@ -382,9 +382,10 @@ fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
     if state.access == "provisional" {
         writeln!(
             out,
-            "The cluster key is not confirmed, so anyone on the LAN can read and write. Check that \
-             every board shows the same fingerprint and number of boards, then run `roundel key \
-             confirm`. If `status` says that this board is waiting, accept it instead."
+            "The ring has no owner, so anyone on the LAN can read and write its keys. Its first \
+             password, bucket or secret gives it one. To do that now, check that every board shows \
+             the same fingerprint and number of boards, then run `roundel key confirm`. If \
+             `status` says that this board is waiting, accept it instead."
         )?;
     }
     // After a revocation, the only other key at hand may be the one that was ended.

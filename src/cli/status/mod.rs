@@ -202,21 +202,11 @@ struct Evidence {
     is_excluded: bool,
 }
 
-fn file_lines(
-    state: &ClusterState,
-    files: &FileState,
-    evidence: &Evidence,
-    paint: Paint,
-) -> Vec<String> {
+fn file_lines(files: &FileState, evidence: &Evidence, paint: Paint) -> Vec<String> {
     let mut lines = Vec::new();
     let mut about_files = files.describe();
     for (severity, _) in about_files.iter_mut().filter(|_| evidence.has_alerts) {
         *severity = Severity::Normal;
-    }
-    let is_provisional = state.cluster.access.as_deref() == Some("provisional");
-    if files.has_files() && is_provisional && !evidence.is_waiting {
-        let text = "anyone on this LAN can read and delete them; run `roundel key confirm`";
-        about_files.push((Severity::Warning, text.to_owned()));
     }
     for (index, (severity, text)) in about_files.into_iter().enumerate() {
         let text = match severity {
@@ -265,7 +255,7 @@ fn status_lines(
         replicated(state, stats, files, evidence, paint)
     ));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
-    lines.extend(file_lines(state, files, evidence, paint));
+    lines.extend(file_lines(files, evidence, paint));
     let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     lines.extend(backup::lines(
         &evidence.backups,
@@ -276,7 +266,10 @@ fn status_lines(
     lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
     lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));
     if evidence.is_waiting {
-        let text = "provisional: anyone on this LAN can read and write until this board has joined";
+        let text = match state.cluster.access.as_deref() {
+            Some("closed") => "closed: only published keys can be read while this board waits",
+            _ => "provisional: anyone on this LAN can read and write keys while this board waits",
+        };
         lines.push(format!("{:<15} {}", "Access", paint.warn(text)));
     } else {
         lines.extend(access(state, paint).map(|text| format!("{:<15} {text}", "Access")));
@@ -390,26 +383,31 @@ fn image(node: &NodeState, paint: Paint) -> impl Iterator<Item = (&'static str, 
     own.into_iter().chain(last)
 }
 
+/// The description of a ring without an owner.
+const PROVISIONAL: &str = "provisional: no owner yet, so anyone on this LAN can read \
+    and write keys; the first password, bucket or secret ends that, as does `roundel key confirm`";
+/// The description of a ring that has an owner, but no confirmed cluster key.
+const CLOSED: &str = "closed: unauthenticated clients can read only what is published; unless it \
+    asks to join another, the ring confirms itself once all its boards are online and updated";
+
 /// Describes the access of unauthenticated clients, and what the owner can do about it.
 fn access(state: &ClusterState, paint: Paint) -> Option<String> {
     Some(match state.cluster.access.as_deref()? {
         _ if state.cluster.private => paint.good(crate::key::private::PRIVATE),
-        "keyed" => paint.good("keyed: unauthenticated clients can only read"),
-        "provisional" => paint.warn(
-            "provisional: anyone on this LAN can read and write until you run `roundel \
-                key confirm`",
-        ),
+        "keyed" => paint.good("keyed: unauthenticated clients can read only what is published"),
+        "closed" => paint.good(CLOSED),
+        "provisional" => paint.warn(PROVISIONAL),
         "open" => paint.bad("open: anyone on this LAN can join, read and write"),
         other => escaped(other),
     })
 }
 
-/// Describes the fingerprint that all paired boards show, and how to confirm it.
+/// Describes the fingerprint that all paired boards show.
 fn pairing(node: &NodeState, paint: Paint) -> Option<String> {
     let boards = counted(node.members?, "board");
     match (&node.fingerprint, &node.fingerprint_note) {
         (Some(digits), _) => Some(format!(
-            "fingerprint {}, {boards}; if every board shows the same, run `roundel key confirm`",
+            "fingerprint {}, {boards}; every board should show the same",
             paint.strong(&escaped(digits))
         )),
         (None, Some(note)) => Some(format!("fingerprint {}, {boards}", escaped(note))),

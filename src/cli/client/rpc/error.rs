@@ -38,8 +38,8 @@ const CODE_SCRIPT_FAILED: i64 = -32_023;
 /// A value exceeds a size limit.
 const CODE_TOO_LARGE: i64 = -32_005;
 
-/// The remedy for a refusal that no credentials can overcome.
-const CONFIRM: &str = "`roundel key confirm`";
+/// The commands that the next step of a refusal names if it is meant for the command line.
+const REMEDIES: [&str; 2] = ["`roundel key confirm`", "`roundel login`"];
 const WRONG_KEY: &str = "the board did not accept the cluster key";
 const NEW_KEY: &str = "check that the file has this ring's current key; `roundel key export` on a \
                        board saves it, and so does the Access view of the web page";
@@ -231,7 +231,10 @@ impl From<RpcError> for Failure {
                 let failure = match reason.rsplit_once("; ") {
                     _ if reason.contains("/rnd1") => Failure::new(kind, WRONG_KEY, NEW_KEY),
                     // The board's own next step is more specific than the one for the code.
-                    Some((cause, next)) if is_generic(answer.code) || next.contains(CONFIRM) => {
+                    Some((cause, next))
+                        if is_generic(answer.code)
+                            || REMEDIES.iter().any(|it| next.contains(it)) =>
+                    {
                         Failure::new(kind, format!("{cause} ({})", answer.message), next)
                     }
                     _ => Failure::new(kind, what, next),
@@ -287,8 +290,8 @@ fn remedy_for(code: i64, data: &Value) -> (Kind, String) {
         }
         CODE_UNAUTHORIZED => (
             Kind::Unauthorised,
-            "authenticate with --key FILE (the cluster key) or --token TOKEN (from `roundel key \
-             token`), or run the command on the board itself",
+            "run `roundel login`, give --key FILE (the cluster key) or --token TOKEN (from \
+             `roundel key token`), or use `sudo` on a board",
         ),
         CODE_METHOD_NOT_FOUND => (
             Kind::Failed,

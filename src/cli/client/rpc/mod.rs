@@ -30,11 +30,18 @@ pub use error::{Answer, RpcError};
 use super::credential::{Credential, Session, board_that_needs_tls};
 use super::tls::Tls;
 use super::zone;
+use crate::output::out::note;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_runtime::tls::{self, Channel, ConnectError};
 use roundel_security::rnd1::client::Received;
 use roundel_service::exchange::Seal;
+use roundel_service::ownership::CONFIRMED_MARK;
+
+/// Tells the user that a command has confirmed the ring.
+pub(crate) const HAS_OWNER: &str = "this ring now has an owner. Later boards wait until you accept \
+    them, on the web page or with `roundel key accept`. Other machines and accounts need `roundel \
+    login`, except to read the keys below public/";
 
 /// The default reply timeout: the longest operation, plus a margin for a slow network.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -254,7 +261,11 @@ impl Client {
         let (status, body) = self.post_with_timeout(Bytes::from(body)).await?;
         match serde_json::from_slice::<Envelope>(&body) {
             Ok(envelope) if status == 200 || !envelope.is_empty() => {
-                envelope.result().map_err(RpcError::Answer)
+                let result = envelope.result().map_err(RpcError::Answer)?;
+                if result.get().starts_with(CONFIRMED_MARK) {
+                    note(HAS_OWNER);
+                }
+                Ok(result)
             }
             _ => Err(self.unexpected_response(status, &body)),
         }
