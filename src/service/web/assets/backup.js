@@ -25,6 +25,7 @@ export function start() {
 /** Who may not write restores nothing. */
 export function show() {
   find('backup-load').hidden = !owner.writes();
+  find('backup-save').hidden = owner.isRestricted();
 }
 
 async function attempt(work) {

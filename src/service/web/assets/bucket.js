@@ -8,6 +8,7 @@ import * as merged from './merged.js';
 import * as owner from './owner.js';
 import * as lookup from './lookup.js';
 import * as ring from './ring.js';
+import * as published from './published.js';
 import * as router from './router.js';
 
 /** A small screen is a long way down. */
@@ -106,12 +107,17 @@ async function collect(mine, isRefresh) {
   let after = starts.at(-1);
   let degraded = false;
   let looked = 0;
+  // A guest lists one published prefix after the other.
+  const prefixes = (owner.isRestricted() ? await published.prefixes() : [''])
+    .filter((it, at, all) => !all.slice(0, at).some((wider) => it.startsWith(wider)) && (after === null || it > after || after.startsWith(it)));
   do {
     const limit = part === '' ? PAGE_ITEMS - found.length : SEARCHED_ITEMS;
-    const page = membersOf(await callText('scan_items', after === null ? { limit } : { limit, after }));
+    const page = membersOf(await callText('scan_items', { prefix: prefixes[0] ?? 'public/', limit, after: after || undefined }));
     const items = elementsOf(page.items).map(membersOf);
     degraded ||= page.degraded === 'true';
-    after = JSON.parse(page.next);
+    const next = JSON.parse(page.next);
+    if (next === null) prefixes.shift();
+    after = next ?? (prefixes.length ? JSON.parse(items.at(-1)?.key ?? 'null') ?? after ?? '' : null);
     looked += items.length;
     for (const item of items) {
       const key = JSON.parse(item.key);

@@ -62,7 +62,7 @@ const pageRows = () => (isGrid ? PAGE_TILES : PAGE_ROWS);
 const shownRows = () => rows?.slice(first, first + pageRows()) ?? [];
 const selection = () => shownRows().filter((it) => selected.has(it.name));
 const currentBucket = () => buckets?.find((it) => it.name === folder.bucket);
-const mayChange = (bucket = folder.bucket) => owner.writes() && bucket !== CHUNK_BUCKET && !earlier.isShown();
+const mayChange = (bucket = folder.bucket) => owner.storesFiles() && bucket !== CHUNK_BUCKET && !earlier.isShown();
 const mayUpload = () => mayChange() && folder.bucket !== '' && !isBackup && (buckets === null || currentBucket() !== undefined);
 
 export function start() {
@@ -262,14 +262,14 @@ function showSelection() {
 function showControls() {
   const bucket = currentBucket();
   const isKeyed = owner.current().access === 'keyed';
-  byId('file-new-bucket').hidden = !owner.writes() || folder.bucket !== '';
+  byId('file-new-bucket').hidden = !owner.storesFiles() || folder.bucket !== '';
   for (const id of ['file-upload', 'file-upload-folder', 'file-new-folder']) byId(id).hidden = !mayUpload();
   byId('file-public').hidden = !bucket || folder.key !== '' || !owner.rules() || !isKeyed;
   say(byId('file-public'), bucket?.public ? 'Make private…' : 'Make public…');
-  byId('file-drive').hidden = isKeyed ? !owner.rules() : !owner.writes();
-  byId('file-more').hidden = !bucket || !owner.writes();
+  byId('file-drive').hidden = isKeyed ? !owner.rules() : !owner.storesFiles();
+  byId('file-more').hidden = !bucket || !owner.storesFiles();
   byId('file-layout').hidden = !bucket;
-  byId('file-visitor').hidden = owner.writes() || bucket !== undefined;
+  byId('file-visitor').hidden = owner.storesFiles() || bucket !== undefined;
   byId('file-access').hidden = !bucket?.public;
   render(byId('file-crumbs'), folder, crumbs);
   say(byId('file-time'), earlier.current().isTrash ? 'Removed' : 'Modified');
@@ -298,7 +298,7 @@ function showRows() {
   const labelled = (label) => [...body.querySelectorAll('a, button, input')].find((it) => it.getAttribute('aria-label') === label);
   const openMenu = body.querySelector('[aria-expanded=true]')?.getAttribute('aria-label');
   const focused = body.contains(document.activeElement) ? document.activeElement?.getAttribute('aria-label') : undefined;
-  render(body, [shown, isGrid, owner.writes(), earlier.current(), Boolean(retention.of(folder.bucket))], () => shown.map((row) => rowOf(row, {
+  render(body, [shown, isGrid, owner.storesFiles(), earlier.current(), Boolean(retention.of(folder.bucket))], () => shown.map((row) => rowOf(row, {
     isTile: isGrid, mayChange: mayChange(row.place.bucket), onSelect: (isSelected) => select([row], isSelected), onView: () => view(rows ?? [], row),
   })));
   // A refresh leaves an open menu open.
@@ -324,7 +324,7 @@ function emptyText() {
   if (earlier.isShown()) return earlier.current().isTrash ? 'Nothing was removed from here.' : 'Nothing was stored here then.';
   if (currentBucket()?.isRemoved) return 'This bucket was removed. Its files are in its History.';
   if (currentBucket()) return `Nothing is stored here.${mayUpload() ? ' Drop files or folders on this page, or choose Upload files.' : ''}`;
-  if (!owner.writes()) return '';
+  if (!owner.storesFiles()) return '';
   return folder.bucket === '' ? 'No files are stored yet. Choose New bucket to make a place for photos, recordings or backups.'
     : `There is no bucket named ${keyText(folder.bucket, 63)}. Choose Buckets to see those that exist.`;
 }

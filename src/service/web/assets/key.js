@@ -51,7 +51,7 @@ export function fingerprint() {
   if (!of) return '';
   const boards = many(of.members, 'board');
   if (of.fingerprint) {
-    return ` Fingerprint ${of.fingerprint}, ${boards}: compare on every board, then confirm.`;
+    return ` Fingerprint ${of.fingerprint}, ${boards}: every board should show the same.`;
   }
   return of.fingerprint_note ? ` Fingerprint ${of.fingerprint_note}, ${boards}.` : ` ${boards}.`;
 }
@@ -81,13 +81,10 @@ export function findings(node, alerts) {
       + `page of that ring. Its id starts with ${grouped(node.hash.slice(0, 8))}.`,
     ...near.slice(0, 1).map(({ addr, port }) => ['Open that ring', () => location.assign(
       `http://${addr.includes(':') ? `[${addr}]` : addr}:${port}/presentation`)])]);
-    // A password that was set with a code does not confirm the ring.
-    rows.push(session.owner ? ['warn', 'If this board is for another home, confirm it', 'It then stays a ring of its own, and can keep an off-site copy.', ['Confirm this ring', confirm]]
+    rows.push(session.claimed || session.access === 'closed' ? ['warn', 'This board can also stay a ring of its own', 'It can then keep an off-site copy for another home.', owner.rules() ? ['Stop asking…', stayApart] : ['Log in', owner.enter]]
       : ['warn', 'If this board is for another home, do not accept it', 'With a password of its own, it can keep an off-site copy of that ring.', ['Set it up for another home', owner.enter]]);
   } else if (session.access === 'provisional') {
-    // A process on the board needs no password. Everyone else is guided by the set-up.
-    rows.push(['warn', 'This ring trusts everyone on this network until you confirm it', '',
-      ...(owner.rules() && !session.claimed && state ? [['Confirm this ring', confirm]] : [])]);
+    rows.push(['warn', 'This ring has no owner yet, so everyone on this network can read and write its keys', '']);
   }
   for (const board of asking) {
     const who = { name: board.name, hash: board.id };
@@ -108,17 +105,9 @@ export function findings(node, alerts) {
 /** Asks before a change of the ring's keys, and shows its effect at once. */
 const decide = (title, texts, word, work, other) => ask(title, texts, word, () => work().then(owner.look).then(look), other);
 
-export function confirm() {
-  const { fingerprint, members } = state ?? { members: 1 };
-  const boards = many(members, 'board');
-  decide('Confirm this ring?', [
-    (fingerprint ? `Its fingerprint is ${fingerprint} and it has ${boards}. Each of your boards `
-      + 'should show the same' : `It has ${boards} and no fingerprint yet`)
-      + '; if you do not know one of the boards, revoke it first (roundel key revoke).',
-    ...ring.leftOut(),
-    'The boards get a new cluster key. Clients without credentials can then only read, and new '
-      + 'boards need your approval.',
-  ], 'Confirm', () => call('confirm_cluster', fingerprint ? { fingerprint } : {}));
+function stayApart() {
+  decide('Stay a ring of its own?', ['This board no longer asks to join, and gets a new cluster key. Tokens and logins of the command line end.'],
+    'Stop asking', () => call('confirm_cluster', {}));
 }
 
 /** @type {(boards: {id: string}[]) => string[]} */
@@ -156,7 +145,6 @@ export function join(cost) {
   decide('Join the other ring?', [
     'Do this only on the board that you are adding. Then accept it on the page of the other ring.',
     cost,
-    'Until the board is accepted, anyone on this LAN can read, change and delete all its keys and files.',
     'Backups to this board stop, and no notification says so. Once it has joined, set them up again under Backups.',
   ], 'Ask', () => call('ask_to_join', {}));
 }

@@ -1,7 +1,7 @@
 // Who reads the page and what that allows: claiming, logging in and out. What a reader may do is
 // decided by the board; the page only shows less.
 
-import { Failure, ask, call } from './wire.js';
+import { Failure, ask } from './wire.js';
 import { find, say } from './word.js';
 import { quoted } from './dom.js';
 import * as dialog from './dialog.js';
@@ -23,8 +23,7 @@ const WAYS = {
   },
   first: {
     title: 'Make this ring yours', go: 'Make it mine', path: 'claim', fields: ['new', 'again'],
-    note: 'Choose the owner’s password. It works on every board of this ring. The ring also '
-      + 'protects your files from then on.',
+    note: 'Choose the owner’s password. It works on every board of this ring.',
   },
   card: {
     title: 'Claim this ring', go: 'Claim', path: 'claim', fields: ['code', 'new', 'again'],
@@ -36,7 +35,7 @@ const WAYS = {
     note: 'All other sessions will be logged out.',
   },
 };
-let session = { claimed: true, claimed_by: 'console', owner: false, may: 'read', access: 'keyed', private: true, https: '' };
+let session = { claimed: true, claimed_by: 'console', owner: false, guest: false, may: 'read', access: 'keyed', private: true, https: '' };
 let way = 'login';
 let changed = () => {};
 
@@ -46,6 +45,12 @@ export const isLocked = 'locked' in document.body.dataset;
 
 /** Whether the reader may change items. */
 export const writes = () => session.may !== 'read';
+
+/** Whether the reader may change files. Only an open ring lets a guest do that. */
+export const storesFiles = () => writes() && (!session.guest || session.access === 'open');
+
+/** Whether the reader may read only the keys that are published. */
+export const isRestricted = () => session.guest === true && ['keyed', 'closed'].includes(session.access);
 
 /** Whether the reader may do everything. */
 export const rules = () => session.may === 'admin';
@@ -124,11 +129,15 @@ function take(next) {
   link.href = session.https;
   say(link, session.claimed ? 'Log in' : 'Set a password');
   document.body.classList.toggle('admin', rules());
-  document.body.classList.toggle('keyed', session.access === 'keyed');
+  document.body.classList.toggle('open', session.access === 'open');
+  document.body.classList.toggle('restricted', isRestricted());
   const label = session.claimed ? 'Log in' : 'Set a password';
   for (const it of document.querySelectorAll('.enter')) say(it, session.owner ? 'Change the password…' : label);
   if (JSON.stringify(before) !== JSON.stringify(session)) changed();
 }
+
+const CONFIRMS = 'From then on, others on this network see only what you publish, and a new board joins when you choose Accept.';
+const isConfirming = () => WAYS[way].path === 'claim' && !session.claimed && ['provisional', 'closed'].includes(session.access);
 
 function open(to) {
   way = to;
@@ -136,7 +145,7 @@ function open(to) {
   say(find('door-title'), WAYS[way].path === 'claim' && session.claimed ? 'Set a new password' : it.title);
   say(find('door-go'), it.go);
   say(find('door-password-label'), way === 'password' ? 'Current password' : 'Password');
-  find('door-note').replaceChildren(...quoted([it.note, ...way === 'first' && session.access === 'provisional' ? ring.leftOut() : []].join(' ')));
+  find('door-note').replaceChildren(...quoted([it.note, ...isConfirming() ? [CONFIRMS, ...ring.leftOut()] : []].join(' ')));
   for (const name of FIELDS) {
     find(`door-${name}-field`).hidden = !it.fields.includes(name);
     find(`door-${name}`).value = '';
@@ -185,9 +194,7 @@ async function send(path, body, field) {
     door.close();
     // Nothing secret stays in the document.
     for (const name of FIELDS) find(`door-${name}`).value = '';
-    // The first owner's ring gets a cluster key at once. If that fails, the set-up offers it.
-    const isConfirmed = way === 'first' && await call('confirm_cluster', {}).catch(() => false);
-    take(isConfirmed ? await ask('session') : next);
+    take(next);
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     complain(error.message, field);

@@ -1,6 +1,6 @@
 // The entry point: passes the feed's messages to the views, and loads a view when it is shown.
 
-import { listen } from './wire.js';
+import { listen, poll } from './wire.js';
 import { called, find, labels, say } from './word.js';
 import * as access from './access.js';
 import * as activity from './activity.js';
@@ -22,6 +22,7 @@ import * as opened from './opened.js';
 import * as summary from './summary.js';
 import * as owner from './owner.js';
 import * as privacy from './privacy.js';
+import * as published from './published.js';
 import * as ring from './ring.js';
 import * as router from './router.js';
 import * as run from './run.js';
@@ -37,7 +38,7 @@ const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
 const LOADERS = {
   overview: () => [setup, summary, notify].map((it) => it.load()), backups: opened.load, files: file.load, data: bucket.load,
   automations: script.load, boards: showBoards, sites: site.load,
-  access: access.load, settings: () => [zone, notify, failover].map((it) => it.load()),
+  access: () => [access, published].map((it) => it.load()), settings: () => [zone, notify, failover].map((it) => it.load()),
 };
 const state = { node: null, cluster: null, stats: null, health: null };
 let clusterAt = 0;
@@ -133,8 +134,11 @@ if (!owner.isLocked) {
       space.tell(state.health.alerts);
       showAll();
     },
-    events(answer) {
-      health.note(answer.events, state.stats?.uptime_ms ?? 0);
+    async events(answer) {
+      // The feed is the same for all readers, so it names no key and no bucket.
+      const isShortened = owner.writes() && answer.events.some((it) => it.event === 'conflict');
+      const { events } = (isShortened && await poll('get_node_events', undefined, { after: answer.events[0].number - 1 })) || answer;
+      health.note(events, state.stats?.uptime_ms ?? 0);
       showAll();
     },
     link(next) {

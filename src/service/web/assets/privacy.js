@@ -32,7 +32,7 @@ export function start(refresh) {
           + 'HTTP will stop working.',
       ], 'Make private', change);
     } else {
-      ask('Make this ring public?', ['Anybody who can reach a board will be able to read every value.'],
+      ask('Make this ring public?', ['Anybody who can reach a board will see its state, and the keys that are published.'],
         'Make public', change);
     }
   });
@@ -44,7 +44,7 @@ export function start(refresh) {
  */
 export function show(session) {
   isOn = session.private_ring === true;
-  say(find('private-state'), isOn ? 'On: reading needs credentials too.' : 'Off: anybody can read, if they can reach a board.');
+  say(find('private-state'), isOn ? 'On: reading needs credentials too.' : 'Off: anybody can see the state of the boards, and what is published.');
   const button = findSwitch();
   button.hidden = session.may !== 'admin' || !(isOn || session.access === 'keyed');
   say(button, isOn ? 'Make public…' : 'Make private…');

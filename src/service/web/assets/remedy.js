@@ -11,6 +11,7 @@ import * as key from './key.js';
 import * as machine from './machine.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
+import * as published from './published.js';
 import * as retention from './retention.js';
 import * as revocation from './revocation.js';
 import * as router from './router.js';
@@ -30,7 +31,7 @@ import * as space from './space.js';
  * @property {string} [explanation] The rest of the text.
  * @property {?string} [node] The id of the subject, if it is a member or is awaited.
  * @property {number} [cause] The index of the alert whose remedy comes first.
- * @property {{address?: string, join?: ?string, older?: string[], warning?: string, purchase?: string}} [details] What the buttons need.
+ * @property {{address?: string, join?: ?string, older?: string[], warning?: string, purchase?: string, prefixes?: string[]}} [details] What the buttons need.
  * @property {boolean} [hidden] The reader may not know the subject.
  */
 
@@ -133,6 +134,7 @@ const REMEDIES = {
   repair_backup: repairBackup,
   renew_backup: ({ subject }) => [['Set it up again…', () => computers.attempt('Set it up again', () => computers.renew(subject))], retire(subject)],
   print_sheet: ({ subject }) => [['Recovery sheet…', () => computers.attempt('Recovery sheet', () => openSheet(subject))], retire(subject)],
+  publish_keys: ({ details: { prefixes = [] } = {} }) => [['Publish…', () => published.publish(prefixes)], ['Keep private…', () => published.keepPrivate(prefixes)]],
   replace_token: revoke,
   replace_keys: () => [show('access'), show('backups')],
   replace_target: ({ subject }) => [show('settings'), ['Keep it…', () => notify.keep(subject)]],

@@ -33,7 +33,7 @@ export const UPGRADE = 'Afterwards, the boards cannot go back to an old version 
 let state = null;
 
 export async function load() {
-  state = owner.writes() ? await poll('_get_history') ?? state : null;
+  state = owner.storesFiles() ? await poll('_get_history') ?? state : null;
 }
 
 /**

@@ -59,7 +59,7 @@ function replaceKey() {
 /** @type {import('./dom.js').Action[]} The buttons of a revoked board. */
 export const RESETS = [
   ['Ask to join again…', () => ask('Ask to join again?', [
-    'This board gets a new id and keeps its data. Then choose Accept on the page of another board. Until you do, anyone on this network can read and change its files.',
+    'This board gets a new id and keeps its data. Then choose Accept on the page of another board.',
     `${DROPPED} Once it is accepted, it gets them from the ring again.`,
     'If somebody else has had this board, write its SD card anew instead.'], 'Ask', () => call('ask_to_join', {}))],
   ['Start a new ring…', () => ask('Start a new ring?', [

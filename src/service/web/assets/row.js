@@ -33,7 +33,7 @@ export function rowOf(row, { isTile, mayChange, onSelect, onView }) {
   const isPast = earlier.isShown();
   const actions = [
     (isFile || !isPast) && make('a', { href: isFile ? urlOf(place, true) : zipUrlOf(place, []), download: '', 'aria-label': `Download ${text}` }, 'Download'),
-    isFile && owner.writes() && !isPast && act('Share link', change.share),
+    isFile && owner.storesFiles() && !isPast && act('Share link', change.share),
     isFile && retention.of(place.bucket) && act('History', earlier.showVersions),
     isPast && act('Restore', (it) => earlier.restore(it)),
     kind !== 'bucket' && mayChange && act('Rename', isFile ? change.renameFile : change.renameFolder),

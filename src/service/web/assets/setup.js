@@ -68,9 +68,7 @@ export function show() {
   const isOwner = owner.rules();
   /** @type {[isDone: boolean, title: string, text: string, ...import('./dom.js').Action][]} */
   const steps = [
-    [session.claimed, 'Set a password', 'It makes you the owner, on every board of this ring.', 'Set a password', owner.enter],
-    [session.access === 'keyed', 'Confirm your boards', `From then on, writing needs your permission.${key.fingerprint()}`,
-      isOwner ? 'Confirm this ring' : 'Log in to confirm', isOwner ? key.confirm : owner.enter],
+    [session.claimed, 'Set a password', `It makes you the owner, on every board of this ring.${key.fingerprint()}`, 'Set a password', owner.enter],
     ...machine.diskSteps(),
     [optional?.hasZone === true, 'Set the time zone', 'Messages then show your own time.', `Use ${zone.BROWSER_ZONE}`, () => zone.choose(load)],
     [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', () => notify.add(load)],
@@ -84,14 +82,14 @@ export function show() {
   const next = steps.findIndex(([isDone, title]) => !isDone && !skipped.has(title));
   if (next < 0 && !isFinished) finish();
   const skip = () => (isOwner && next > 0 ? skipped.add(steps[next][1]) && show() : finish());
-  const isRequired = next === 0 ? session.access === 'provisional' || !isFinished : next === 1;
-  const isShown = session.access !== 'open' && !key.isWaiting() && (isRequired || (next > 1 && (isFinished ? isOwner : optional !== null)));
+  const isRequired = next === 0 && (session.access === 'provisional' || !isFinished);
+  const isShown = session.access !== 'open' && !key.isWaiting() && (isRequired || (next > 0 && (isFinished ? isOwner : optional !== null)));
   // A board restarts when it moves to its disk, which ends a session at its own address.
-  if (next > 1 && !isOwner) steps[next].splice(3, 2, 'Log in to continue', owner.enter);
+  if (next > 0 && !isOwner) steps[next].splice(3, 2, 'Log in to continue', owner.enter);
   byId('setup').hidden = !isShown;
   render(byId('setup-steps'), [steps, next, isShown], () => steps.map(([isDone, title, text, label, action], at) => isShown && make('li',
     { class: isDone ? 'finished' : null, 'aria-current': at === next && 'step' },
     make('div', {}, make('b', {}, title, isDone ? make('span', { class: 'unseen' }, ' (done)') : null), at === next ? make('p', { class: 'quiet' }, text) : null),
-    at === next && session.access === 'keyed' ? button('Skip', skip, 'plain') : null,
+    at === next && session.access !== 'provisional' ? button('Skip', skip, 'plain') : null,
     at === next && label ? button(label, action, 'strong') : null)));
 }

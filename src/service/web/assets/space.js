@@ -99,10 +99,6 @@ function describeReplicas(now) {
   return [...counts.filter(Boolean).reverse(), ...full].join(' · ');
 }
 
-/** @returns {import('./verdict.js').Finding[]} */
-export const hints = () => (storedBytes() > 0 && owner.current().access === 'provisional'
-  ? [{ tone: 'warn', text: 'Anyone on this network can read and delete your files until you confirm this ring.' }] : []);
-
 /** Returns the buttons that make room without removing a file. */
 export function remedies() {
   /** @type {import('./dom.js').Action[]} */
@@ -116,7 +112,7 @@ const dropUploads = () => ask('Drop unfinished uploads?', ['A program that is up
 
 function show() {
   const now = state;
-  render(byId('space-state'), [now, alerts, isLagging, owner.current().access, owner.writes(), owner.rules()], () => {
+  render(byId('space-state'), [now, alerts, isLagging, owner.storesFiles(), owner.rules()], () => {
     if (now === null) return [make('p', {}, absentText())];
     return [
       make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', ...describeRoom(now)),
@@ -125,9 +121,9 @@ function show() {
       make('p', { class: 'quiet' }, 'Removed files count until their space is freed.'),
       ...(now.history_bytes ? [make('p', { id: 'space-history' }, `Removed and replaced files take ${bytes(now.history_bytes)} in the history, as of the last hourly count.`)] : []),
       ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
-        ...(owner.writes() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
+        ...(owner.storesFiles() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
       ...now.damaged_buckets.map((name) => make('p', {}, `The bucket ${name} has damaged files.`)),
-      ...[...hints(), ...alerts].map(({ text, headline, advice }) => make('div', { class: 'fact' }, icon('diamond', 'warn'), make('p', {}, ...quoted(named(headline ? `${headline}. ${advice}` : text))))),
+      ...alerts.map(({ text, headline, advice }) => make('div', { class: 'fact' }, icon('diamond', 'warn'), make('p', {}, ...quoted(named(headline ? `${headline}. ${advice}` : text))))),
       ...(owner.rules() && lacksThird(now) ? [make('div', { class: 'buttons' }, now.accepts_two_replicas
         ? button('Warn about two replicas', () => wantReplicas(3)) : button('Accept two replicas…', acceptTwo))] : []),
     ];

@@ -109,7 +109,7 @@ export function show() {
     return { bucket, text: parts.filter(Boolean).join(' · ') || '–', mayWatch: notify.targets() !== undefined && !notify.expectationOf(bucket) };
   });
   const empty = !listing ? 'The buckets cannot be listed now.' : backups?.length ? 'Nothing but the backups.'
-    : owner.writes() ? 'None yet. Choose Back up this computer under Backups.' : 'Log in to see them.';
+    : owner.storesFiles() ? 'None yet. Choose Back up this computer under Backups.' : 'Log in to see them.';
   render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, mayWatch }) => make('li', {},
     make('div', {}, make('a', { href: `#/${routeOf({ bucket, key: '' })}` }, bucket), make('p', { class: 'quiet' }, text)),
     mayWatch ? button('Warn if it stops…', () => notify.askForDays(bucket, load), 'plain', `Warn if it stops: ${bucket}`) : null)),

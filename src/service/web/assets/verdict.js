@@ -7,7 +7,6 @@ import { actionsOf } from './remedy.js';
 import * as key from './key.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
-import * as space from './space.js';
 
 /**
  * @typedef {{verdict: string, alerts: import('./remedy.js').Alert[], note: ?string, kept_apart?: boolean, file_replicas?: number}} Health
@@ -54,7 +53,7 @@ const onBoards = (copies, fewest = copies) => (fewest < copies ? `at least ${man
  */
 export function show(state, isConnected) {
   /** @type {Finding[]} What only this page knows: its connection, and the decisions of its reader. */
-  const own = isConnected ? /** @type {any} */ (key.findings(state.node, state.health.alerts)).concat(space.hints())
+  const own = isConnected ? /** @type {any} */ (key.findings(state.node, state.health.alerts))
     : [{ tone: 'bad', title: 'This board does not answer', text: 'This board does not answer, so what you see may be out of date. The other boards have the same page.',
       actions: [['Reload', () => location.reload()]] }];
   const all = isConnected ? [...own, ...alertsOf(state.health)] : own;
