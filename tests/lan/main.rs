@@ -33,6 +33,7 @@ mod merged;
 mod merging;
 mod network;
 mod offline;
+mod ownership;
 mod partial;
 mod pending;
 mod private;

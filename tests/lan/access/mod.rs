@@ -9,6 +9,7 @@ mod delta;
 mod etcd;
 mod file;
 mod limited;
+mod marked;
 mod site;
 mod transport;
 
@@ -72,7 +73,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
-         get_erasure \
+         get_erasure get_published \
          get_machine get_data_state get_health get_failover sum_objects get_former_nodes",
     ),
     (
@@ -99,7 +100,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_notifications test_notification remove_notification expect_writes set_history \
          purge_history set_proxy_trust get_boot_report set_update_key erase_board \
          retire_board set_failover set_certificate get_certificate remove_certificate \
-         get_backups retire_backup confirm_sheet keep_credential",
+         get_backups retire_backup confirm_sheet keep_credential set_published",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
@@ -127,11 +128,11 @@ const DOCUMENTS: [&str; 6] = [
 ];
 /// The scope that each request for keys requires.
 const KEY_ROUTES: [(&str, &str, Scope); 5] = [
-    ("GET", "/kv/", Scope::Read),
-    ("PUT", "/kv/table?type=pncounter", Scope::Write),
-    ("PUT", "/kv/table", Scope::Write),
-    ("GET", "/kv/table", Scope::Read),
-    ("DELETE", "/kv/table", Scope::Write),
+    ("GET", "/kv/?prefix=public/", Scope::Read),
+    ("PUT", "/kv/public/table?type=pncounter", Scope::Write),
+    ("PUT", "/kv/public/table", Scope::Write),
+    ("GET", "/kv/public/table", Scope::Read),
+    ("DELETE", "/kv/public/table", Scope::Write),
 ];
 const OWNER_CODE: &str = "/presentation/owner-code";
 const PASSWORD: &str = "a long password";
@@ -431,12 +432,19 @@ fn compare(
             wrong.push(format!("{status} for {method} {target}"));
         }
     }
+    // A key that is not published needs credentials, or the board's own address.
+    let has_token = caller.name.starts_with("token-");
+    let is_guest = route.column.starts_with("lan") && granted == Some(Scope::Read) && !has_token;
+    let (status, _) = caller.request("GET", "/kv/unpublished", "");
+    if (status == 404) != (granted.is_some() && !is_guest) {
+        wrong.push(format!("{status} for a key that is not published"));
+    }
     // A webhook's secret is its own credential, and is looked up unless the request is refused.
     let (status, _) = caller.request("GET", "/hook/unknown", "");
     if (status == 404) != (cell != "-" && route.transport != Transport::Udp) {
         wrong.push(format!("{status} for a webhook"));
     }
-    (needs.len() + DOCUMENTS.len() + KEY_ROUTES.len() + 2, wrong)
+    (needs.len() + DOCUMENTS.len() + KEY_ROUTES.len() + 3, wrong)
 }
 
 #[test]
