@@ -35,4 +35,12 @@ fn the_demo_runs_to_its_end() {
     assert!(output.status.success(), "{printed}{errors}");
     assert!(printed.contains("no data is lost"), "{printed}");
     assert!(printed.contains("read the file back"), "{printed}");
+    let search = "SSDP for urn:roundel-org:service:Cluster:1";
+    let answers = printed.matches("answered with its description at http://");
+    assert!(
+        printed.contains(search) && answers.count() == 3,
+        "{printed}"
+    );
+    let action = "GetNodes on board-1: it lists board-1, board-2, board-3";
+    assert!(printed.contains(action), "{printed}");
 }

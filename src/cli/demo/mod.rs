@@ -11,6 +11,7 @@ use super::failure::{Failure, Kind};
 use super::output::out::Out;
 
 mod board;
+mod control_point;
 mod narrator;
 mod scenario;
 

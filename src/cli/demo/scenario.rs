@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::board::{Board, LocalRing};
+use super::control_point::{self, Search};
 use super::narrator::Narrator;
 use crate::client::shape::{ClusterState, NodeStats};
 use crate::failure::{Failure, Kind};
@@ -34,11 +35,12 @@ pub async fn run(
     narrator: &mut Narrator<'_>,
     once: bool,
 ) -> Result<(), Failure> {
-    form_ring(ring, boards, narrator).await?;
+    let search = form_ring(ring, boards, narrator).await?;
     narrator.heading("Write to one board, read from another")?;
     put(ring, 0, "key", KEYS, narrator).await?;
     get(ring, boards - 1, &[("key", KEYS)], narrator).await?;
     store_file(ring.board(1), narrator).await?;
+    control_point::query(search, ring, narrator).await?;
     kill_board(ring, boards, narrator).await?;
     restart_board(ring, boards, narrator).await?;
     narrator.heading("All checks passed")?;
@@ -59,11 +61,12 @@ pub async fn run(
     std::future::pending().await
 }
 
+/// Starts the boards and waits for their ring. Returns a search for them, which is still running.
 async fn form_ring(
     ring: &mut LocalRing,
     boards: usize,
     narrator: &mut Narrator<'_>,
-) -> Result<(), Failure> {
+) -> Result<Search, Failure> {
     narrator.heading("Boards find each other and form a ring")?;
     let text = format!(
         "starting {boards} boards of the cluster {} on the loopback interface",
@@ -78,6 +81,7 @@ async fn form_ring(
     for _ in 0..boards {
         report_ready(ring.ready().await?, narrator)?;
     }
+    let search = Search::start(ring.cluster(), boards);
     for index in 0..boards {
         let remaining = FORM_TIMEOUT.saturating_sub(started.elapsed());
         wait_for_ring(ring, index, boards, remaining).await?;
@@ -88,7 +92,8 @@ async fn form_ring(
     }
     let ms = millis(started.elapsed());
     let text = format!("the ring formed {ms} ms after the boards were started");
-    narrator.event("formed", &text, json!({"ms": ms}))
+    narrator.event("formed", &text, json!({"ms": ms}))?;
+    Ok(search)
 }
 
 fn report_ready(board: &Board, narrator: &mut Narrator<'_>) -> Result<(), Failure> {

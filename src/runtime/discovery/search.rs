@@ -127,6 +127,34 @@ pub async fn search_with_scopes(
     Ok(found.0.into_values().collect())
 }
 
+/// Searches on each interface, and passes the answers to `is_done` until that returns true or
+/// `wait` elapses. A device may answer several times.
+///
+/// # Errors
+/// As for [`search`].
+pub async fn search_until(
+    interfaces: &[String],
+    target: &Target,
+    wait: Duration,
+    mut is_done: impl FnMut(Found) -> bool + Send,
+) -> io::Result<()> {
+    let mut on_response = |from, bytes: &[u8]| match parse_answer(from, bytes).map(&mut is_done) {
+        Some(true) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    let (sockets, deadline) = (open_links(interfaces)?, Instant::now() + wait);
+    search_links(sockets, target, deadline, &mut on_response).await;
+    Ok(())
+}
+
+/// Returns the answer in a datagram, unless its LOCATION names another host than its sender.
+fn parse_answer(from: SocketAddr, bytes: &[u8]) -> Option<Found> {
+    match Message::parse(bytes) {
+        Ok(Message::Answer(it)) if it.location.address().ip() == from.ip() => Some(it.into()),
+        _ => None,
+    }
+}
+
 /// A root device of any kind that answered a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundDevice {
@@ -268,10 +296,8 @@ impl Collected {
     /// Adds the devices that answer on these sockets.
     async fn search(&mut self, sockets: Vec<SearchSocket>, target: &Target, deadline: Instant) {
         let mut on_response = |from: SocketAddr, bytes: &[u8]| {
-            if let Ok(Message::Answer(answer)) = Message::parse(bytes)
-                && answer.location.address().ip() == from.ip()
-            {
-                self.add(answer.into(), scope::of(from));
+            if let Some(found) = parse_answer(from, bytes) {
+                self.add(found, scope::of(from));
             }
             ControlFlow::Continue(())
         };
