@@ -45,6 +45,7 @@ pub mod nodes;
 mod notify;
 pub mod output;
 mod path;
+mod private;
 pub mod put;
 pub mod relay;
 pub mod remove;
@@ -277,6 +278,14 @@ pub fn command() -> clap::Command {
 
 impl Verb {
     fn run(self, out: &mut Out) -> Result<(), Failure> {
+        // A board guards its own directory, the command of `lock` inherits the caller's umask, and
+        // manual pages and certificates are public.
+        if !matches!(
+            self,
+            Verb::Run(_) | Verb::Lock(_) | Verb::Man(_) | Verb::Certificate(_)
+        ) {
+            private::restrict_new_files();
+        }
         match self {
             Verb::Run(args) => run::run(args),
             Verb::Completions(args) => completions::run(&args, out),

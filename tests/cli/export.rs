@@ -15,16 +15,21 @@ fn incomplete_or_empty_export_preserves_previous_backup() {
     assert_eq!((code(&export(2, true)), lines("b")), (4, 2));
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).unwrap();
     assert_eq!((code(&export(9, false)), lines("b")), (0, 9));
-    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let output = export(3, true);
     assert!(text(&output.stderr).contains("b.incomplete"));
     assert_eq!(
         (code(&output), lines("b"), lines("b.incomplete")),
         (4, 9, 3)
     );
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
     for _ in 0..2 {
         assert_eq!(code(&export(0, false)), 0);
         assert_eq!((lines("b"), lines("b.previous")), (0, 9));
+    }
+    for name in ["b.incomplete", "b.previous"] {
+        let mode = dir.path().join(name).metadata().unwrap().permissions();
+        assert_eq!(mode.mode() & 0o777, 0o600);
     }
 }
 

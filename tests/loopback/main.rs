@@ -8,11 +8,13 @@
 //! | `s3` | a file through S3 |
 //! | `crash` | killed boards, and their restart from disk; the demo |
 //! | `erase` | boards that are erased or reset |
+//! | `private` | the permissions of the files that commands write |
 //! | `release` | the stores that earlier releases have written |
 
 mod call;
 mod crash;
 mod erase;
+mod private;
 mod release;
 mod ring;
 mod s3;

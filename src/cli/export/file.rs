@@ -5,6 +5,8 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use crate::private;
+
 /// An export that is being written to a temporary file next to its destination. Dropping it removes
 /// that file.
 #[derive(Debug)]
@@ -27,9 +29,8 @@ pub(super) enum SaveOutcome {
 }
 
 impl PendingExport {
-    /// Creates the temporary file. A private export is readable by its owner only; any other gets
-    /// the permissions of the file that it replaces.
-    pub(super) fn create(path: &Path, is_private: bool) -> io::Result<Self> {
+    /// Creates the temporary file. Only its owner may read it.
+    pub(super) fn create(path: &Path) -> io::Result<Self> {
         // Write to the target of a symbolic link, so that the link is preserved.
         let dangling = |_| fs::read_link(path).map(|target| path.with_file_name(target));
         let destination = path.canonicalize().or_else(dangling);
@@ -37,18 +38,11 @@ impl PendingExport {
         // The process id keeps concurrent exports to one file apart.
         let part = suffixed(&destination, &format!("{}.part", std::process::id()));
         let _stale = fs::remove_file(&part);
-        let mode = if is_private { 0o600 } else { 0o666 };
         let file = File::options()
             .write(true)
             .create_new(true)
-            .mode(mode)
+            .mode(0o600)
             .open(&part)?;
-        if let Ok(old) = fs::metadata(&destination).map(|it| it.permissions())
-            && !is_private
-        {
-            // FAT has no permissions and refuses this.
-            let _unsupported = file.set_permissions(old);
-        }
         Ok(PendingExport {
             destination,
             part,
@@ -71,6 +65,7 @@ impl PendingExport {
         // wipe the only backup.
         if items == 0 && has_items(destination) {
             let previous = suffixed(destination, "previous");
+            private::restrict(File::open(destination)?);
             fs::rename(destination, &previous)?;
             outcome = SaveOutcome::KeptPrevious(previous);
         }

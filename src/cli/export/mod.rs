@@ -19,6 +19,7 @@ use super::file::state::{self, FileState};
 use super::output::out::{Out, counted, note};
 use super::output::progress::Progress;
 use super::path::is_stream;
+use super::private;
 use file::{PendingExport, SaveOutcome};
 
 /// Arguments of `roundel export`.
@@ -116,11 +117,13 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     };
     let path = args.file.as_deref().filter(|file| *file != Path::new("-"));
     let outcome = match path {
-        None => export
-            .write(out)
-            .await
-            .map(|()| SaveOutcome::AtDestination)?,
-        Some(path) => export.save(path, has_secrets).await?,
+        None => {
+            // The shell may have created a file for it.
+            private::restrict(std::io::stdout());
+            export.write(out).await?;
+            SaveOutcome::AtDestination
+        }
+        Some(path) => export.save(path).await?,
     };
     if !args.client.json {
         export.report(has_secrets);
@@ -167,7 +170,7 @@ struct Export {
 }
 
 impl Export {
-    async fn save(&mut self, path: &Path, is_private: bool) -> Result<SaveOutcome, Failure> {
+    async fn save(&mut self, path: &Path) -> Result<SaveOutcome, Failure> {
         let failed = |error: std::io::Error| {
             Failure::new(
                 Kind::Failed,
@@ -177,6 +180,7 @@ impl Export {
         };
         if is_stream(path) {
             let stream = File::options().append(true).open(path).map_err(failed)?;
+            private::restrict(&stream);
             let mut stream = BufWriter::new(stream);
             self.write(&mut stream).await?;
             return stream
@@ -184,7 +188,7 @@ impl Export {
                 .map(|()| SaveOutcome::AtDestination)
                 .map_err(failed);
         }
-        let mut pending = PendingExport::create(path, is_private).map_err(failed)?;
+        let mut pending = PendingExport::create(path).map_err(failed)?;
         self.write(&mut pending.writer).await?;
         pending
             .finish(self.items, !self.pages.degraded)

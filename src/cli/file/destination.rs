@@ -92,22 +92,22 @@ fn has_other_case(path: &Path, name: &str) -> bool {
 }
 
 impl PartFile {
-    /// Creates an empty file beside `target`, with the permissions of the file that it replaces.
+    /// Creates an empty file beside `target` that only its owner may read. It gets the owner's
+    /// permissions of the file that it replaces.
     pub(super) fn create(target: &Path) -> io::Result<Self> {
         let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         let path = target.with_file_name(format!("{PART}{random:016x}"));
         let old = fs::metadata(target).ok();
-        let mode = if old.is_some() { 0o600 } else { 0o666 };
         let mut options = File::options();
         let file = options
             .write(true)
             .create_new(true)
-            .mode(mode)
+            .mode(0o600)
             .open(&path)?;
         if let Some(old) = old {
             use std::os::unix::fs::PermissionsExt;
             // New content does not inherit set-user-ID. FAT has no permissions and refuses this.
-            let permissions = fs::Permissions::from_mode(old.permissions().mode() & 0o777);
+            let permissions = fs::Permissions::from_mode(old.permissions().mode() & 0o700);
             let _unsupported = file.set_permissions(permissions);
         }
         Ok(PartFile { path, file })

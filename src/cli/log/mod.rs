@@ -6,6 +6,7 @@ mod target;
 mod warning;
 
 use std::io::IsTerminal;
+use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Mutex;
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -35,6 +36,8 @@ pub fn start(config: &LogConfig) -> Result<(), Failure> {
             let file = std::fs::OpenOptions::new()
                 .create(true)
                 .append(true)
+                // The log has the owner code.
+                .mode(0o600)
                 .open(path)
                 .map_err(|error| {
                     Failure::new(

@@ -44,7 +44,7 @@ pub(super) async fn pull(
     for row in program.rows().filter(|row| row.kind.is_method()) {
         let code = row.json["code"].as_str().unwrap_or_default();
         let path = script_path(directory, row.name)?;
-        std::fs::write(&path, code).map_err(|error| unwritable(&path, &error))?;
+        crate::private::write(&path, code).map_err(|error| unwritable(&path, &error))?;
         count += 1;
     }
     let methods = rest.get_mut("methods").and_then(Value::as_array_mut);
@@ -56,7 +56,7 @@ pub(super) async fn pull(
     let path = directory.join(PROGRAM);
     let mut text = serde_json::to_string_pretty(&rest).unwrap_or_default();
     text.push('\n');
-    std::fs::write(&path, text).map_err(|error| unwritable(&path, &error))?;
+    crate::private::write(&path, &text).map_err(|error| unwritable(&path, &error))?;
     for (name, file) in method_files(directory)? {
         if !program.rows().any(|row| row.name == name) {
             let file = escaped(&file.display().to_string());
