@@ -1,5 +1,6 @@
-//! `roundel erase`: deletes everything that a board stores, so that it can be given away.
+//! `roundel erase`: overwrites everything that a board stores, so that it can be given away.
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,13 +16,16 @@ use crate::client::shape::short;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::file::walk::shown;
-use crate::leave::LEAVE_TIMEOUT;
 use crate::output::out::{Out, escaped, format_bytes, note};
-use crate::output::progress::Progress;
+use crate::output::progress::StatusLine;
 use crate::remove::ask;
-use roundel_node::erasure::{FIELD_DONE, FIELD_RUNNING};
+use roundel_node::erasure::{PARTIAL, REMOVED_EARLIER, Report, State};
 use roundel_runtime::datadir::{DataDir, DataDirError};
-use roundel_runtime::{erasure, privilege};
+use roundel_runtime::erasure::{self, Event, Outcome};
+use roundel_runtime::{free_space, privilege};
+
+/// The verb of [`overwrite_free_space`].
+pub(crate) const FREE_SPACE_VERB: &str = "overwrite-free-space";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -32,12 +36,13 @@ const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Arguments of `roundel erase`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Deletes the board's files, keys, old stores, logs, password, cluster key and identity. A member of \
-a ring first hands its data to the other boards. After Ctrl-C the board goes on. It then stays \
-idle or switches itself off, and is a new board at its next start.
+Overwrites the board's files, keys, old stores, logs, password, cluster key and identity. A member \
+of a ring first hands its data to the other boards. After Ctrl-C a running board goes on. It then \
+stays idle or switches itself off, and is a new board at its next start.
 
-The data is not overwritten, so special tools may still recover it. Disks that are not attached \
-keep their data. If somebody may have copied the cluster key, also revoke the board.
+A board with an SD card image also overwrites the free space of its card and its disks, which can \
+take a day. On any other, files that it removed earlier may still be recoverable. Disks that are \
+not attached keep their data. If somebody may have copied the cluster key, also revoke the board.
 Examples:
   roundel erase --node attic.local
   sudo roundel erase --data /var/lib/roundel")]
@@ -81,21 +86,40 @@ enum Stage {
     Failed(String),
 }
 
+/// How an erasure has ended.
+#[derive(Clone, Copy)]
+enum End {
+    /// On a disk that is not the board's own.
+    Files(Outcome),
+    /// On an SD card image, with the free space.
+    Disks,
+    /// An SD card image has stopped reporting.
+    Unconfirmed,
+}
+
 /// Erases a running or a stopped board.
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let is_done = match (&args.data, &args.client.node) {
-        (Some(data), _) => erase_directory(data, &args).map(|()| true)?,
+    let end = match (&args.data, &args.client.node) {
+        (Some(data), _) => erase_directory(data, &args)?,
         (None, Some(_)) => erase_board(&args).await?,
         (None, None) => {
             let next = "name it with --node, or with --data if it is stopped";
             return Err(Failure::usage("no board to erase was given", next));
         }
     };
-    let text = match is_done {
+    let is_done = matches!(end, End::Files(Outcome::Complete) | End::Disks);
+    let text = match end {
         _ if args.client.json => &json!({"erased": is_done}).to_string(),
-        true => "the board is erased; at its next start it is a new board",
-        false => "the board is erasing itself; unplug it once it has switched itself off",
+        End::Files(Outcome::Complete) => "the board is erased; at its next start it is a new board",
+        End::Files(Outcome::Partial) => PARTIAL,
+        End::Disks => "the board is erased; unplug it once it has switched itself off",
+        End::Unconfirmed => {
+            "the board is erasing itself; unplug it once it has switched itself off"
+        }
     };
+    if let End::Files(_) = end {
+        note(REMOVED_EARLIER);
+    }
     Ok(writeln!(out, "{text}")?)
 }
 
@@ -114,8 +138,7 @@ fn not_erased(reason: &str) -> Failure {
     Failure::new(Kind::Failed, escaped(reason), "nothing was erased")
 }
 
-/// Returns whether the board has confirmed the end, which one that switches itself off cannot.
-async fn erase_board(args: &Args) -> Result<bool, Failure> {
+async fn erase_board(args: &Args) -> Result<End, Failure> {
     let mut board = target::connect(&args.client).await?;
     let erasure: Erasure = board.call_as("_get_erasure", &json!({})).await?;
     let plan = &erasure.plan;
@@ -128,32 +151,39 @@ async fn erase_board(args: &Args) -> Result<bool, Failure> {
     confirm(args, &name, plan.discards)?;
     let params = json!({"node": erasure.node, "discard": plan.discards});
     board.call("_erase_board", &params).await?;
-    Progress::new("handing over and erasing", "", None)
-        .during(wait(&mut board, erasure.powers_off))
-        .await
+    wait(&mut board, erasure.powers_off).await
 }
 
-/// Follows the erasure. Returns whether the board has confirmed its end.
-async fn wait(board: &mut Client, powers_off: bool) -> Result<bool, Failure> {
-    let (start, mut is_erasing) = (Instant::now(), false);
-    let mut reported = start;
-    while start.elapsed() < LEAVE_TIMEOUT && reported.elapsed() < SILENCE_MAX {
+/// Follows the erasure for as long as the board reports on it.
+async fn wait(board: &mut Client, powers_off: bool) -> Result<End, Failure> {
+    let (mut reported, mut is_erasing) = (Instant::now(), false);
+    let mut line = StatusLine::default();
+    while reported.elapsed() < SILENCE_MAX {
         let erasure: Result<Erasure, _> = board.call_as("_get_erasure", &json!({})).await;
-        match erasure.map(|it| it.progress) {
+        let progress = match erasure.map(|it| it.progress) {
             Ok(Stage::Failed(fault)) => return Err(not_erased(&fault)),
             Ok(Stage::Idle) => return Err(not_erased("the board has restarted")),
-            Ok(stage) => (reported, is_erasing) = (Instant::now(), stage == Stage::Erasing),
-            Err(_) if powers_off && is_erasing => return Ok(false),
-            Err(_) => {
-                let response = probe(board.address()).await;
-                if response.lines().any(|it| it == FIELD_DONE) {
-                    return Ok(true);
-                } else if response.lines().any(|it| it == FIELD_RUNNING) {
-                    reported = Instant::now();
-                }
-            }
+            Ok(Stage::Leaving) => Some((false, "handing the data over".to_owned())),
+            Ok(Stage::Erasing) => Some((true, "stopping the board".to_owned())),
+            Err(_) => match probe(board.address()).await {
+                Some(Report { state, text }) => match state {
+                    State::Running => Some((true, escaped(&text))),
+                    State::Done if powers_off => return Ok(End::Disks),
+                    State::Done => return Ok(End::Files(Outcome::Complete)),
+                    State::Partial => return Ok(End::Files(Outcome::Partial)),
+                    State::Blocked => return Err(Failure::new(Kind::Failed, escaped(&text), "")),
+                },
+                None => None,
+            },
+        };
+        if let Some((has_begun, text)) = progress {
+            (reported, is_erasing) = (Instant::now(), has_begun);
+            line.show(&text);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    if powers_off && is_erasing {
+        return Ok(End::Unconfirmed);
     }
     Err(Failure::new(
         Kind::Failed,
@@ -162,8 +192,8 @@ async fn wait(board: &mut Client, powers_off: bool) -> Result<bool, Failure> {
     ))
 }
 
-/// Returns the response to a plain request, which a board without keys can still answer.
-async fn probe(address: SocketAddr) -> String {
+/// Returns the report in the response to a plain request, which needs no keys.
+async fn probe(address: SocketAddr) -> Option<Report> {
     let mut response = String::new();
     let exchange = async {
         let mut stream = tokio::net::TcpStream::connect(address).await?;
@@ -171,12 +201,12 @@ async fn probe(address: SocketAddr) -> String {
         let mut stream = stream.take(RESPONSE_BYTES_MAX);
         stream.read_to_string(&mut response).await
     };
-    // An error leaves the response without either header field.
+    // An error leaves the response without a report.
     let _ = tokio::time::timeout(PROBE_TIME_MAX, exchange).await;
-    response
+    Report::from_response(&response)
 }
 
-fn erase_directory(data: &Path, args: &Args) -> Result<(), Failure> {
+fn erase_directory(data: &Path, args: &Args) -> Result<End, Failure> {
     let name = format!("the board in {}", shown(data));
     if !erasure::is_data_directory(data) {
         let what = format!("there is no board in {}", shown(data));
@@ -204,13 +234,32 @@ fn erase_directory(data: &Path, args: &Args) -> Result<(), Failure> {
         }
         confirm(args, &name, true)?;
     }
+    let mut line = StatusLine::default();
+    let mut on_event = |event| match event {
+        Event::Percent(percent) => line.show(&format!("erasing, {percent} % overwritten")),
+        Event::Remnant(remnant) => note(&escaped(&remnant.to_string())),
+    };
     // Root must not follow a link that the directory's owner has planted.
     let erased = privilege::drop_privileges(data)
         .and_then(|()| erasure::begin(data))
-        .and_then(|()| erasure::finish(&directory));
-    erased.map_err(|error| {
+        .and_then(|()| erasure::finish(&directory, &mut on_event));
+    erased.map(End::Files).map_err(|error| {
         let what = format!("cannot erase {name}: {error}");
         Failure::new(Kind::Failed, what, "check its disk, and try again")
+    })
+}
+
+/// `roundel overwrite-free-space MOUNT`, which only the card's scripts run. It prints percentages.
+pub(crate) fn overwrite_free_space(args: &[OsString], out: &mut Out) -> Result<(), Failure> {
+    let [mount] = args else {
+        let what = "this command is for the card's scripts";
+        return Err(Failure::usage(what, "use `roundel erase`"));
+    };
+    // A reader that has gone away must not stop the work.
+    let mut print = |percent| drop(writeln!(out, "{percent}").and_then(|()| out.flush()));
+    free_space::overwrite(mount.as_ref(), &mut print).map_err(|error| {
+        let what = format!("cannot overwrite {}: {error}", shown(mount.as_ref()));
+        Failure::new(Kind::Failed, what, "check the disk")
     })
 }
 

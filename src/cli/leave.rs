@@ -14,7 +14,7 @@ use super::output::out::{Out, counted, note};
 use super::output::progress::Progress;
 
 /// The reply timeout. A leave lasts as long as the other boards need to read their disks.
-pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// Arguments of `roundel leave`.
 #[derive(Debug, clap::Args)]
@@ -70,6 +70,6 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
         _ => writeln!(out, "left the ring")?,
     }
-    note("the board still has its files and the cluster key; `roundel erase` deletes them");
+    note("the board still has its files and the cluster key; `roundel erase` overwrites them");
     Ok(())
 }

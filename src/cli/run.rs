@@ -79,6 +79,9 @@ pub struct Args {
     /// Stop when standard input closes, so that the demo's boards exit with the demo.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
+    /// Start no board, and show the progress that the card's scripts write to this file.
+    #[arg(long, hide = true, value_name = "FILE")]
+    erasure_report: Option<PathBuf>,
 }
 
 /// Runs a board until it is stopped.
@@ -91,7 +94,12 @@ pub fn run(args: Args) -> Result<(), Failure> {
     let guessed_clock = args.guessed_clock.clone();
     let owner_code = args.owner_code.clone();
     let address_file = args.address_file.clone();
+    let erasure_report = args.erasure_report.clone();
     let (mut config, is_locked_down) = configure(args)?;
+    if erasure_report.is_some() {
+        // The blocks of an open file never become free, and so would not be overwritten.
+        config.log.file = None;
+    }
     config.guessed_clock = guessed_clock;
     config.owner_code = owner_code;
     config.prints_json = json;
@@ -110,6 +118,7 @@ pub fn run(args: Args) -> Result<(), Failure> {
     }
     let options = roundel_node::RunOptions {
         address_file,
+        erasure_report,
         needs_approval: !config.pairs && !is_locked_down,
     };
     roundel_node::run_with(config, options)

@@ -1,37 +1,128 @@
-//! The end of a board that is erased: the process deletes its files, and then stays idle.
+//! The end of a board that is erased: the process overwrites its files, and then stays idle. On an
+//! SD card image root does the work, and the process only passes root's reports on.
 //!
 //! If it exited, a supervisor might start a new board, which could join the ring and get all the
-//! data again. Meanwhile it answers each request with the state of the erasure.
+//! data again. Meanwhile it answers each request with a [`Report`].
 
 use std::io::Write;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
+use tokio::sync::{oneshot, watch};
 
 use super::signal::Signals;
 use super::task::feed_watchdog;
 use super::{RunError, system};
 use roundel_config::Config;
 use roundel_runtime::datadir::DataDir;
-use roundel_runtime::{erasure, privilege};
+use roundel_runtime::erasure::{self, Event, Outcome};
+use roundel_runtime::privilege;
 
-/// The header field of each response while the files are deleted.
-pub const FIELD_RUNNING: &str = "Roundel-Erasure: running";
-/// The header field of each response afterwards.
-pub const FIELD_DONE: &str = "Roundel-Erasure: done";
-const DONE: &str = "This board is erased. Switch it off, or stop roundel. At its next start it is \
-    a new board.";
+/// The limit of an erasure on a disk that is not the board's own.
+pub const REMOVED_EARLIER: &str = "Files that it removed earlier may still be recoverable from its \
+    disk, and so may old copies of data that it has rewritten. To prevent that, overwrite the \
+    whole disk.";
+/// Describes [`Outcome::Partial`].
+pub const PARTIAL: &str = "This board is not fully erased. Its files are deleted, but some were \
+    links or belonged to another account, and their data was not overwritten.";
+/// The start of the header field that has the [`State`].
+const FIELD: &str = "Roundel-Erasure: ";
 /// The time for one client, and the pause after a failed `accept`.
 const CLIENT_TIME_MAX: Duration = Duration::from_secs(1);
 const REQUEST_BYTES_MAX: u64 = 64 * 1_024;
 
-/// Finishes the pending erasure, and returns after a signal, or at once with `is_stopping`.
+/// The state of an erasure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The board is overwriting its data.
+    Running,
+    /// All of it is overwritten.
+    Done,
+    /// The erasure has ended with [`Outcome::Partial`].
+    Partial,
+    /// The SD card or a disk fails or is missing. The board keeps trying.
+    Blocked,
+}
+
+impl State {
+    fn word(self) -> &'static str {
+        match self {
+            State::Running => "running",
+            State::Done => "done",
+            State::Partial => "partial",
+            State::Blocked => "blocked",
+        }
+    }
+
+    fn from_word(word: &str) -> Option<Self> {
+        let all = [State::Running, State::Done, State::Partial, State::Blocked];
+        all.into_iter().find(|it| it.word() == word)
+    }
+}
+
+/// The answer to every request while a board is erased, and afterwards.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The state, for programs.
+    pub state: State,
+    /// The progress and the next step, for the owner.
+    pub text: String,
+}
+
+impl Report {
+    /// Returns the report in an HTTP response, if it has one.
+    pub fn from_response(response: &str) -> Option<Self> {
+        let (head, text) = response.split_once("\r\n\r\n")?;
+        let word = head.lines().find_map(|it| it.strip_prefix(FIELD))?;
+        Some(Report::new(State::from_word(word)?, text))
+    }
+
+    /// Parses root's line, `STATE TEXT`.
+    fn from_line(line: &str) -> Option<Self> {
+        let (word, text) = line.trim_end().split_once(' ')?;
+        Some(Report::new(State::from_word(word)?, text))
+    }
+
+    fn new(state: State, text: impl Into<String>) -> Self {
+        let text = text.into();
+        Report { state, text }
+    }
+
+    fn running(percent: u64) -> Self {
+        let text = format!("This board is being erased: {percent} % overwritten. Leave it on.");
+        Report::new(State::Running, text)
+    }
+
+    fn finished(outcome: Outcome) -> Self {
+        let (state, text) = match outcome {
+            Outcome::Complete => (State::Done, "This board is erased."),
+            Outcome::Partial => (State::Partial, PARTIAL),
+        };
+        let next = "Switch it off, or stop roundel. At its next start it is a new board.";
+        Report::new(state, format!("{text} {next} {REMOVED_EARLIER}"))
+    }
+
+    fn to_response(&self) -> String {
+        let refresh = match self.state {
+            State::Running | State::Blocked => "Refresh: 2\r\n",
+            State::Done | State::Partial => "",
+        };
+        format!(
+            "HTTP/1.1 410 Gone\r\n{FIELD}{}\r\n{refresh}Content-Type: text/plain\r\nCache-Control: \
+             no-store\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{}",
+            self.state.word(),
+            self.text.len(),
+            self.text
+        )
+    }
+}
+
+/// Finishes the pending erasure, and returns after a signal, or at its end with `is_stopping`.
 ///
 /// # Errors
-/// [`RunError`] if a file cannot be deleted. The next start tries again.
+/// [`RunError`] if a file cannot be overwritten or deleted. The next start tries again.
 pub(super) async fn finish(
     config: &Config,
     listeners: Vec<TcpListener>,
@@ -39,23 +130,42 @@ pub(super) async fn finish(
 ) -> Result<(), RunError> {
     let mut signals = Signals::new()?;
     let directory = DataDir::lock(&config.data)?;
-    let is_done = Arc::new(AtomicBool::new(false));
+    let (report, shown) = watch::channel(Report::running(0));
     for listener in listeners {
-        tokio::spawn(answer(listener, is_done.clone()));
+        let shown = shown.clone();
+        tokio::spawn(answer(listener, move || shown.borrow().clone()));
     }
     privilege::drop_privileges(&config.data).map_err(system("cannot drop privileges"))?;
     tokio::spawn(feed_watchdog());
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     tracing::info!("erasing this board");
-    let erased = tokio::task::spawn_blocking(move || erasure::finish(&directory)).await;
-    erased.unwrap_or_else(|it| Err(it.into())).map_err(system(
+    let ((sender, erased), progress) = (oneshot::channel(), report.clone());
+    // The work can take hours. The event loop would wait for a blocking task when it stops.
+    std::thread::spawn(move || {
+        let outcome = erasure::finish(&directory, &mut |event| match event {
+            Event::Percent(percent) => drop(progress.send_replace(Report::running(percent))),
+            Event::Remnant(remnant) => tracing::warn!("{remnant}"),
+        });
+        drop(directory);
+        let _stopped = sender.send(outcome);
+    });
+    let outcome = tokio::select! {
+        erased = erased => erased.unwrap_or_else(|it| Err(std::io::Error::other(it))),
+        () = signals.next() => {
+            tracing::warn!("this board is not erased yet; start it again, and it continues");
+            return Ok(());
+        }
+    };
+    let outcome = outcome.map_err(system(
         "cannot finish erasing this board; check its disk, and start it again",
     ))?;
-    is_done.store(true, Ordering::Relaxed);
-    tracing::info!("{DONE}");
-    let line = match config.prints_json {
-        true => r#"{"erased":true}"#,
-        false => "erased",
+    report.send_replace(Report::finished(outcome));
+    tracing::info!("{}", report.borrow().text);
+    let line = match (outcome, config.prints_json) {
+        (Outcome::Complete, true) => r#"{"erased":true}"#,
+        (Outcome::Complete, false) => "erased",
+        (Outcome::Partial, true) => r#"{"erased":false}"#,
+        (Outcome::Partial, false) => "deleted",
     };
     // A closed standard output is not an error.
     let _ = writeln!(std::io::stdout(), "{line}");
@@ -65,22 +175,31 @@ pub(super) async fn finish(
     Ok(())
 }
 
+/// Answers with the report that root keeps in the file `path`, and returns after a signal.
+///
+/// # Errors
+/// [`RunError`] if the signal handlers cannot be installed.
+pub(super) async fn relay(path: PathBuf, listeners: Vec<TcpListener>) -> Result<(), RunError> {
+    let mut signals = Signals::new()?;
+    let read = move || {
+        let line = std::fs::read_to_string(&path).unwrap_or_default();
+        Report::from_line(&line).unwrap_or_else(|| Report::running(0))
+    };
+    for listener in listeners {
+        tokio::spawn(answer(listener, read.clone()));
+    }
+    signals.next().await;
+    Ok(())
+}
+
 /// Answers one client at a time.
-async fn answer(listener: TcpListener, is_done: Arc<AtomicBool>) {
+async fn answer(listener: TcpListener, report: impl Fn() -> Report) {
     loop {
         let Ok((mut stream, _)) = listener.accept().await else {
             tokio::time::sleep(CLIENT_TIME_MAX).await;
             continue;
         };
-        let (field, text) = match is_done.load(Ordering::Relaxed) {
-            true => (FIELD_DONE, DONE),
-            false => (FIELD_RUNNING, "This board is being erased. Leave it on."),
-        };
-        let response = format!(
-            "HTTP/1.1 410 Gone\r\n{field}\r\nContent-Type: text/plain\r\nCache-Control: no-store\
-             \r\nConnection: close\r\nContent-Length: {}\r\n\r\n{text}",
-            text.len()
-        );
+        let response = report().to_response();
         let exchange = async {
             stream.read_u8().await?;
             stream.write_all(response.as_bytes()).await?;

@@ -30,6 +30,8 @@ pub struct RunOptions {
     pub address_file: Option<PathBuf>,
     /// Only the setting `pairing` has turned `Config::pairs` off, so the board asks to be accepted.
     pub needs_approval: bool,
+    /// Root is erasing the board, and reports in this file. No board starts.
+    pub erasure_report: Option<PathBuf>,
 }
 
 /// The state that survives a restart of the board.
@@ -84,7 +86,10 @@ impl Process {
     async fn finish_erasure(&mut self, config: &Config) -> Result<(), RunError> {
         // A port that is in use must not keep the data from being erased.
         let listeners = self.sockets(config).map(|it| it.1).unwrap_or_default();
-        super::erasure::finish(config, listeners, self.is_stopping).await
+        match self.options.erasure_report.clone() {
+            Some(path) => super::erasure::relay(path, listeners).await,
+            None => super::erasure::finish(config, listeners, self.is_stopping).await,
+        }
     }
 }
 
@@ -131,7 +136,7 @@ pub fn run_with(mut config: Config, options: RunOptions) -> Result<(), RunError>
             .max_blocking_threads(4)
             .build()
             .map_err(system("cannot create the event loop"))?;
-        if erasure::is_pending(&config.data) {
+        if process.options.erasure_report.is_some() || erasure::is_pending(&config.data) {
             return runtime.block_on(process.finish_erasure(&config));
         }
         let had_disk = process.failed_disk.is_none();

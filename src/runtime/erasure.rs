@@ -1,28 +1,51 @@
 //! Erases a data directory, so that a power cut cannot leave half a board.
 //!
 //! [`begin`] creates the file `erasing`. No board starts while that exists, and [`finish`] removes
-//! it last. Files are deleted, not overwritten.
+//! it last. Files are overwritten before they are deleted. The disk is not ours, so its free space
+//! is left alone; on an SD card image, root overwrites that with [`crate::free_space`].
 //!
 //! The owner may have chosen a directory that has other files too, so only the names that roundel
-//! writes are deleted. The same holds for a store that is a link or a mount point.
+//! writes are erased. The same holds for a store that is a link or a mount point.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::datadir::{DataDir, write_atomically};
+pub use crate::overwrite::Remnant;
+use crate::overwrite::{destroy, entries, percent, survey};
 use crate::store::make_room;
 
 const MARKER: &str = "erasing";
+/// Records [`Outcome::Partial`], because a run after a power cut no longer finds the links.
+const PARTIAL_MARKER: &str = "erasing.partial";
 const STORE: &str = "store";
 /// The entries of a data directory, besides the store, the lock and the marker.
 const DATA_NAMES: &str = "identity.pk8 counters lone-writes loss others certificate.der keyring \
     cluster.key imported.key owner board notifications failing access.log error.log audit.log \
-    refused.log update update.ready";
+    refused.log update update.ready store.moved";
 /// The entries of a store.
 const STORE_NAMES: &str = "db db.old db.index db.shadow db.damaged large names committed format \
     history unreadable reserve damage used others kept found previous probe board";
+
+/// The result of an erasure. Either way the directory no longer holds a board.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// All of the board's files are overwritten.
+    Complete,
+    /// There is a [`Remnant`].
+    Partial,
+}
+
+/// What [`finish`] reports while it runs.
+#[derive(Debug)]
+pub enum Event {
+    /// This share of the remaining files is overwritten.
+    Percent(u64),
+    /// One of the first few remnants.
+    Remnant(Remnant),
+}
 
 /// Returns whether a board has used this directory.
 pub fn is_data_directory(data: &Path) -> bool {
@@ -50,47 +73,64 @@ pub fn begin(data: &Path) -> io::Result<()> {
         fs::metadata(&store)?;
     }
     make_room(&store);
+    if !is_pending(data) {
+        let _absent = fs::remove_file(data.join(PARTIAL_MARKER));
+    }
     write_atomically(&data.join(MARKER), b"")
 }
 
-/// Deletes the board's files, if [`begin`] was called.
+/// Overwrites and deletes the board's files.
 ///
 /// # Errors
-/// Any I/O error. The erasure is then still pending.
-pub fn finish(directory: &DataDir) -> io::Result<()> {
+/// [`begin`] was not called, or any I/O error. The erasure is then still pending.
+pub fn finish(directory: &DataDir, on_event: &mut dyn FnMut(Event)) -> io::Result<Outcome> {
     let (data, store) = (directory.path(), directory.store_path());
     // The marker proves that an administrator has confirmed the erasure, and the lock that no
     // board uses these files.
     if !is_pending(data) {
-        return Ok(());
+        return Err(io::Error::other("the erasure was not confirmed"));
     }
-    match fs::symlink_metadata(&store) {
+    let (in_store, is_own_store) = match fs::symlink_metadata(&store) {
         Ok(found) if found.is_dir() && found.dev() == fs::metadata(data)?.dev() => {
-            // It may be a bind mount, which cannot be removed.
-            remove_entries(&store, None)?;
-            let _ = fs::remove_dir(&store);
+            (entries(&store)?, true)
         }
-        Ok(_) => remove_entries(&store, Some(STORE_NAMES))?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Ok(_) => (listed_entries(&store, STORE_NAMES)?, false),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), false),
         Err(error) => return Err(error),
+    };
+    // The keys go first.
+    let trees = [listed_entries(data, DATA_NAMES)?, in_store].concat();
+    let (found, partial) = (survey(&trees), data.join(PARTIAL_MARKER));
+    if !found.remnants.is_empty() {
+        write_atomically(&partial, b"")?;
     }
-    remove_entries(data, Some(DATA_NAMES))?;
+    (found.remnants.into_iter()).for_each(|it| on_event(Event::Remnant(it)));
+    let mut done = 0;
+    destroy(&trees, &mut |bytes| {
+        done += bytes;
+        on_event(Event::Percent(percent(done, found.bytes)));
+    })?;
+    if store.exists() {
+        File::open(&store)?.sync_all()?;
+    }
+    if is_own_store {
+        // It may be a bind mount, which cannot be removed.
+        let _ = fs::remove_dir(&store);
+    }
+    File::open(data)?.sync_all()?;
     fs::remove_file(data.join(MARKER))?;
-    File::open(data)?.sync_all()
+    let outcome = match partial.exists() {
+        true => fs::remove_file(partial).map(|()| Outcome::Partial)?,
+        false => Outcome::Complete,
+    };
+    File::open(data)?.sync_all().map(|()| outcome)
 }
 
-/// Durably removes the entries with these names, or all. Links are not followed.
-fn remove_entries(directory: &Path, names: Option<&str>) -> io::Result<()> {
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        if names.is_none_or(|names| is_listed(&entry.file_name().to_string_lossy(), names)) {
-            match entry.file_type()?.is_dir() {
-                true => fs::remove_dir_all(entry.path())?,
-                false => fs::remove_file(entry.path())?,
-            }
-        }
-    }
-    File::open(directory)?.sync_all()
+/// Returns the paths of the entries with these names.
+fn listed_entries(directory: &Path, names: &str) -> io::Result<Vec<PathBuf>> {
+    let mut paths = entries(directory)?;
+    paths.retain(|it| is_listed(&it.file_name().unwrap_or_default().to_string_lossy(), names));
+    Ok(paths)
 }
 
 /// Returns whether a name is listed, or is the temporary or a numbered form of one that is.
@@ -130,10 +170,9 @@ mod tests {
             "identity.pk8 keyring.new audit.log.1 update.new store/db.damaged.2/0.jnl \
              store/previous/large/00/a store/unknown board.txt photos/owner",
         );
-        finish(&directory).unwrap();
-        assert!(is_data_directory(data));
+        assert!(finish(&directory, &mut drop).is_err() && is_data_directory(data));
         begin(data).unwrap();
-        finish(&directory).unwrap();
+        assert_eq!(finish(&directory, &mut drop).unwrap(), Outcome::Complete);
         assert_eq!(names(data), ["board.txt", "lock", "photos"]);
         assert_eq!(names(&data.join("photos")), ["owner"]);
         assert!(!is_data_directory(data));
@@ -152,9 +191,25 @@ mod tests {
         );
         begin(&data).unwrap();
         fs::rename(&disk, temp.path().join("unplugged")).unwrap();
-        assert!(finish(&directory).is_err() && is_pending(&data));
+        assert!(finish(&directory, &mut drop).is_err() && is_pending(&data));
         fs::rename(temp.path().join("unplugged"), &disk).unwrap();
-        finish(&directory).unwrap();
+        assert_eq!(finish(&directory, &mut drop).unwrap(), Outcome::Complete);
         assert_eq!(names(&disk), ["letter.txt"]);
+    }
+
+    #[test]
+    fn remnant_is_remembered_when_its_link_is_gone_after_an_interruption() {
+        let temp = tempfile::tempdir().unwrap();
+        let (data, snapshot) = (temp.path().join("data"), temp.path().join("snapshot"));
+        let directory = DataDir::lock(&data).unwrap();
+        create(&data, "keyring owner");
+        fs::hard_link(data.join("keyring"), snapshot).unwrap();
+        begin(&data).unwrap();
+        // This makes the first run fail after it has deleted the link.
+        let mut interrupt = |_| drop(fs::remove_file(data.join("owner")));
+        assert!(finish(&directory, &mut interrupt).is_err());
+        assert!(!data.join("keyring").exists());
+        assert_eq!(finish(&directory, &mut drop).unwrap(), Outcome::Partial);
+        assert_eq!(names(&data), ["lock"]);
     }
 }

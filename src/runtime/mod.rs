@@ -17,6 +17,8 @@ pub mod driver;
 #[doc(hidden)]
 pub mod erasure;
 pub mod executable;
+#[doc(hidden)]
+pub mod free_space;
 mod gateway;
 pub mod gena;
 pub mod http;
@@ -31,6 +33,7 @@ mod memory_compare;
 pub mod memorydir;
 mod offload;
 pub mod opening;
+mod overwrite;
 pub mod owner;
 mod post;
 pub mod privilege;

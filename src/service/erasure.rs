@@ -8,9 +8,10 @@
 //! `retire_board` takes only the first step, in the state `retiring`, and returns to `idle`.
 //!
 //! A step that fails leads to `failed`, with nothing erased. The work runs in [`run`], because a
-//! leave can outlast the request. The node deletes the files, or on an SD card image root does.
+//! leave can outlast the request. The node overwrites the files, or on an SD card image root does.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -35,9 +36,15 @@ const NOT_HANDED_OVER: &str = "It has records that it has set aside or has yet t
     other board gets them. `roundel check` says more.";
 const ONE_BOARD_LEFT: &str = "Afterwards only one board has your files, and they are lost if its \
     disk fails. To avoid that, add another board first.";
-const SCOPE: &str = "Its files, keys, password, cluster key and identity are deleted for good. \
-    They are not overwritten, so special tools may still recover them. Disks that are not attached \
-    keep their data. If somebody may have copied the cluster key, also revoke the board.";
+const OVERWRITES_FILES: &str = "Its files, keys, password, cluster key and identity are \
+    overwritten for good. Files that it removed earlier may still be recoverable from its disk, \
+    and so may old copies of data that it has rewritten.";
+const OVERWRITES_DISKS: &str = "Its files, keys, password, cluster key and identity are \
+    overwritten for good, with all free space of its SD card and its disks. That can take a day. \
+    The board then switches itself off. Its SD card keeps wifi.conf and roundel.toml.";
+const LIMITS: &str = "SD cards, SSDs and snapshots can hide old blocks from overwriting. Disks \
+    that are not attached keep their data. If somebody may have copied the cluster key, also \
+    revoke the board.";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", content = "fault", rename_all = "lowercase")]
@@ -133,9 +140,9 @@ impl Plan {
             None if is_diskless => plan.refuse(
                 "this board cannot write to its disk; repair the disk, or remove and destroy it",
             ),
-            None => {}
+            None => plan.warnings.push(OVERWRITES_FILES.to_owned()),
         }
-        plan.warnings.push(SCOPE.to_owned());
+        plan.warnings.push(LIMITS.to_owned());
         plan
     }
 
@@ -169,9 +176,7 @@ impl Plan {
             let text = "Its own disk is not in use, and keeps its data.";
             self.warnings.push(text.to_owned());
         }
-        let text = "The board then switches itself off. Its SD card keeps wifi.conf and \
-            roundel.toml.";
-        self.warnings.push(text.to_owned());
+        self.warnings.push(OVERWRITES_DISKS.to_owned());
     }
 
     fn refuse(&mut self, reason: &str) {
@@ -204,14 +209,21 @@ impl<'a> Erasure<'a> {
         struct Row<'a> {
             node: String,
             name: &'a str,
+            /// The address that shows the progress once the board has stopped.
+            url: String,
             powers_off: bool,
             plan: Plan,
             progress: Stage,
         }
         let (env, plan) = (self.service.env(), self.plan().await?);
+        let endpoint = self.service.overview().await?.endpoint;
         json(&Row {
             node: env.id.to_string(),
             name: env.name.as_str(),
+            url: format!(
+                "http://{}/",
+                SocketAddr::new(endpoint.ip(), endpoint.port())
+            ),
             powers_off: self.machine().is_some(),
             plan,
             progress: lock(&self.state.stage).clone(),
@@ -278,15 +290,16 @@ impl<'a> Erasure<'a> {
         let aside = Call::Check(InternalCall::Aside(None));
         let aside = self.service.board.call(aside).await;
         let has_aside = matches!(aside, Ok(Reply::Page { items, .. }) if !items.is_empty());
-        Ok(Plan::new(
-            &overview,
-            &self.service.status().await?,
-            has_aside,
-            storage.as_ref(),
-        ))
+        let status = self.service.status().await?;
+        let mut plan = Plan::new(&overview, &status, has_aside, storage.as_ref());
+        // A stopped board fails its trial, and the previous release may not overwrite anything.
+        if (self.service.env().installer.image()).is_some_and(|it| it.trial) {
+            plan.refuse("this board is trying an update; try again in ten minutes");
+        }
+        Ok(plan)
     }
 
-    /// Takes the board up to the point at which its files may be deleted.
+    /// Takes the board up to the point at which its files may be destroyed.
     async fn prepare(&self) -> Result<(), String> {
         if *lock(&self.state.stage) == Stage::Leaving {
             self.leave().await?;
@@ -315,7 +328,7 @@ impl<'a> Erasure<'a> {
 }
 
 /// Carries out the requests to erase this board. Returns once `begin` has made the erasure durable.
-/// The caller must then stop the board and delete its files.
+/// The caller must then stop the board and erase its files.
 pub async fn run(service: &Service, begin: &(dyn Fn() -> io::Result<()> + Sync)) {
     let erasure = Erasure::new(service);
     loop {

@@ -10,6 +10,7 @@ mod board;
 mod card;
 mod crash;
 mod crash_point;
+mod erase;
 mod failover;
 mod file;
 mod full;

@@ -163,6 +163,21 @@ fn interrupted_erasure_is_finished_at_the_next_start() {
 }
 
 #[test]
+fn board_whose_data_survives_behind_a_link_is_not_called_erased() {
+    let ring = Ring::unconfigured("erase-link", 1);
+    upload(&ring);
+    let snapshot = ring.data(9);
+    fs::hard_link(ring.data(0).join("identity.pk8"), &snapshot).unwrap();
+    let identity = fs::read(&snapshot).unwrap();
+    let (code, text) = roundel(&format!("erase {} --yes --discard", node(&ring, 0)));
+    assert!(code == 0 && text.contains("not fully erased"), "{text}");
+    assert!(!text.contains("board is erased"), "{text}");
+    ring.boards[0].wait_for_log("keeps its data under another name");
+    assert_erased(&ring.data(0));
+    assert_eq!(fs::read(&snapshot).unwrap(), identity);
+}
+
+#[test]
 fn revoked_board_and_waiting_board_are_erased() {
     let (ring, _) = with_revoked_board("erase-revoked");
     let erase = format!("erase {} --yes", node(&ring, 1));

@@ -10,7 +10,7 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(&[]),
-        result: "{node, name, powers_off, plan: {leaves, discards, refusal, warnings}, \
+        result: "{node, name, url, powers_off, plan: {leaves, discards, refusal, warnings}, \
                  progress: {state, fault?}}",
         doc: "Shows what erasing this board would do, and how far it has come.",
         run: Run::BY_NAME,
@@ -35,7 +35,7 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("discard", "true: also if it may have the only replica"),
         ]),
         result: "{accepted}",
-        doc: "Makes this board leave its ring, and then deletes all its data, keys and identity.",
+        doc: "Makes this board leave its ring, and then overwrites its data, keys and identity.",
         run: Run::BY_NAME,
     },
 ];

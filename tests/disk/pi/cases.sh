@@ -367,41 +367,66 @@ structure() {
     [ "$3" = all ] || eventually names_a_as_lost
 }
 
+# shows BOARD PATTERN: whether the answer of a board that is being erased matches.
+shows() {
+    curl -si -m 5 "http://10.77.0.$1:38400/" | tee /dev/stderr | grep -E "$2"
+}
+
+# has_marks FILE: whether a raw image has a photo, the name of one, the S3 secret or the cluster key.
+has_marks() {
+    LC_ALL=C grep -qazF -e private-photo -e "$AWS_SECRET_ACCESS_KEY" -e "$(cat cluster.key)" "$1"
+}
+
 # assert_erased BOARD DISK: waits for the end of the erasure, and checks what a buyer would get.
 assert_erased() {
-    eventually inside "$1" test -e /run/erased -a ! -e /data/erasing
-    sleep 2
-    if inside "$1" pidof roundel; then return 1; fi
+    eventually shows "$1" 'Roundel-Erasure: done'
     take_out "$1" "$2"
     [ "$(cd "$1" && find data boot -type f ! -name 'clock*')" = boot/roundel.toml ]
     [ "$(debugfs -R 'ls -p' "$2?offset=1048576" | cut -d/ -f6 | xargs)" = '. .. lost+found letter' ]
+    [ "$(xargs <"$1/dev/discarded")" = '/data /run/medium-target' ]
+    if has_marks "card$1" || has_marks "$2"; then return 1; fi
 }
 
-# Adds an old store on the disk and one on the card, a crash log, and a file of the owner.
+# Adds a photo and an S3 key. The disk and the card each get an old store and a photo that was removed.
+# There is also a crash log, and a file of the owner.
 add_leftovers() {
+    yes private-photo | head -c 3000000 >photo
+    on "$1" cp photo ring:album/private-photo
+    eval "$(on "$1" key s3)"
     # shellcheck disable=SC2016
     inside "$1" sh -ec 'old=roundel-0123456789abcdef; mkdir /run/medium/$old /data/$old
-        for to in /run/medium /data; do cp -a /data/roundel/store $to/$old/; done
-        touch /data/crash /boot/owner-code.txt /run/medium/letter /run/medium/lost+found/block; sync -f /run/medium'
+        touch /data/crash /boot/owner-code.txt /run/medium/letter /run/medium/lost+found/block
+        for to in /run/medium /data; do
+            cp -a /data/roundel/store $to/$old/
+            yes private-photo | head -c 30000000 >$to/private-photo
+            sync -f $to && rm $to/private-photo && sync -f $to
+        done'
+    has_marks "card$1"
+    has_marks "disk$1"
 }
 
 erased_board_keeps_nothing_on_its_card_or_disk() {
+    touch card1
     set_up 1 2
     add_leftovers 1
-    on 1 erase --yes --discard | grep 'switched itself off'
+    on 1 erase --yes --discard | grep 'the board is erased'
     assert_erased 1 disk1
     eventually has 2 a b c
     [ "$(inside 2 /lib/roundel/ask members)" = 1 ]
 }
 
 erasure_is_finished_after_a_power_cut() {
+    touch card1
     set_up 1
     add_leftovers 1
-    take_out 1 disk1
-    cut -d ' ' -f 1 1/data/medium >1/data/erasing
-    rm 1/data/medium 1/data/roundel/keyring
+    on 1 call erase_board "$(on 1 call get_erasure | jq -c '{node, discard: true}')"
+    inside 1 timeout 120 sh -c 'until grep -qs "% of the disk" /run/roundel/erasure; do usleep 20000; done'
+    cut_power 1
+    pull 1 disk1
+    # The disk does not come back at first, and the board must not claim to be erased.
+    sed -i 's/attempts -le 15/attempts -le 1/; s/sleep 30/sleep 1/' root/lib/roundel/medium-erase.sh
     power_on 1
-    sleep 3
+    eventually shows 1 'not erased: a disk fails or is missing'
     plug 1 disk1
     assert_erased 1 disk1
     put_in 1 disk1

@@ -53,6 +53,27 @@ OUTPUT
     boot
 }
 
+# Runs `health` for an hour beside a daemon that does not answer as a board.
+watch_silent_daemon() {
+    : >run/kills
+    echo booting >run/led
+    # shellcheck disable=SC2016
+    chroot . /bin/sh -c 'time=0
+        cut() { echo $time; }
+        sleep() { time=$((time + 100)) && [ $time -le 3600 ] || exit 0; }
+        kill_daemon() { echo >>/run/kills; }
+        alias start-stop-daemon=kill_daemon
+        . /lib/roundel/health'
+    echo "$(cat run/heartbeat run/led | xargs) $(wc -l <run/kills)"
+}
+
+long_erasure_keeps_the_watchdog_fed() {
+    mknod dev/watchdog c 1 3
+    [ "$(watch_silent_daemon)" = 'never fault 3' ]
+    touch run/erased
+    [ "$(watch_silent_daemon)" = '3600 booting 0' ]
+}
+
 smart_reports_wear_only() {
     [ -z "$(sata A PASSED 8 2)$(sata A PASSED '8 (0 3)' 0)" ]
     echo 'Read Device Identity failed: scsi error unsupported scsi opcode' >smart

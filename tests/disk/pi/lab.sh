@@ -18,6 +18,9 @@ make_root() {
     done
     ldd root/{bin,sbin}/* "$ROUNDEL" 2>/dev/null | grep -oP '\s\K/\S+(?= \()' | sort -u | xargs cp --parents -t root
     while read -r applet; do ln -s busybox "root/bin/$applet"; done <"$here/../../../board/common/applets"
+    # A discard zeroes a loop device, which would hide blocks that were not overwritten.
+    # shellcheck disable=SC2016
+    echo 'fstrim() { echo "$1" >>/dev/discarded; false; }' >>root/lib/roundel/medium-erase.sh
     touch root/bin/roundel
     printf '%s\n' BOARD=lab VERSION=0.1.0 COMMIT=0 BUILT=0 KERNEL=0 >root/etc/roundel-release
     # The host's kernel need not know partition tables, and makes no device nodes in the chroot.
@@ -46,9 +49,13 @@ until [ -e /dev/off ]; do sleep 0.2; done
 BOOT
 }
 
-# flash BOARD: gives it a new card with the ring's key.
+# flash BOARD: gives it a new card with the ring's key. If the file cardBOARD exists, it is the data partition.
 flash() {
     rm -rf "$1/data"
+    if [ -e "card$1" ]; then
+        mke2fs -q -F -t ext4 -b 4096 -J size=16 -m 1 -i 65536 "card$1" 256M
+        mkdir -p "$1/data" && mount -o loop "card$1" "$1/data"
+    fi
     mkdir -p "$1"/{data/roundel,boot,block,dev/shm}
     cp cluster.key "$1/data/roundel/"
     chown -R 100:100 "$1/data/roundel"
@@ -76,6 +83,11 @@ power_on() {
 power_off() {
     touch "$1/dev/off"
     tail -s 0.2 --pid="$(cat "$1/pid")" -f /dev/null
+}
+
+cut_power() {
+    kill -KILL "$(cat "$1/pid")"
+    wait "$(cat "$1/pid")" || true
 }
 
 # inside BOARD COMMAND...: runs a command on a board.

@@ -91,6 +91,7 @@ fn each_structure_of_ext4_is_zeroed_and_unreadable_in_turn() {
 
 cases! {
     "hardware.sh":
+    long_erasure_keeps_the_watchdog_fed,
     smart_reports_wear_only,
     smart_is_read_daily_and_wakes_no_disk,
     undervoltage_is_a_problem,

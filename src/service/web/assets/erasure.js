@@ -10,6 +10,7 @@ import { edit, reveal } from './dialog.js';
  * @typedef {object} Erasure The result of `get_erasure`.
  * @property {string} node
  * @property {string} name
+ * @property {string} [url]
  * @property {boolean} powers_off
  * @property {{discards: boolean, refusal: ?string, warnings: string[]}} plan
  * @property {{state: string, fault?: string}} progress
@@ -63,10 +64,10 @@ export async function confirmErasure(dest) {
  * @param {Erasure} erasure
  * @param {string} [dest]
  */
-async function follow({ name, powers_off: powersOff }, dest) {
+async function follow({ name, url, powers_off: powersOff }, dest) {
   const status = make('p', { role: 'status' });
   reveal(`Erasing ${name}`, [status, powersOff ? 'Leave it plugged in until it has switched itself off, and its activity LED stays dark. Only then is it erased.'
-    : 'Leave it on until its address, opened with http instead of https, says that it is erased.']);
+    : 'Leave it on until it reports that it is erased.']);
   while (status.isConnected && byId('notice').hasAttribute('open')) {
     /** @type {?Erasure} */
     const now = await poll('_get_erasure', dest);
@@ -74,8 +75,11 @@ async function follow({ name, powers_off: powersOff }, dest) {
       status.parentElement?.replaceChildren(make('p', { class: 'fault', role: 'alert' }, `Nothing was erased: ${now.progress.fault}.`));
       return;
     }
-    say(status, now?.progress.state === 'leaving' ? 'It is handing its data to the other boards. You may close this page.'
-      : now ? 'It is about to delete its data.' : 'It no longer answers, as expected while it deletes its data.');
+    if (now) {
+      say(status, now.progress.state === 'leaving' ? 'It is handing its data to the other boards. You may close this page.' : 'It is about to overwrite its data.');
+    } else if (!status.firstElementChild) {
+      status.replaceChildren('It has stopped to erase its data. ', url ? make('a', { href: url }, 'Show the progress') : '');
+    }
     await new Promise((resolve) => { setTimeout(resolve, POLL_MS); });
   }
 }

@@ -7,6 +7,7 @@
 #   name     what the owner calls it                  ours     DEVICE UUID of each file system of ours
 #   problem  a problem that ends when it is removed   stores   DEVICE FOLDER KIB TIME KIND ID NAME of old ones
 #   tried    the store is not to move to it unasked   older    it has an older copy of this board's store
+#   erased   DEVICE UUID of each file system that is overwritten
 
 disks=/run/disks
 read -r boot_id </proc/sys/kernel/random/boot_id
