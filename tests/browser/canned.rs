@@ -123,6 +123,7 @@ impl CannedState {
             "_get_backups" => json!({"backups": []}),
             "_get_machine" => self.machine.clone(),
             "_get_erasure" => json!({"node": "07".repeat(32), "name": "attic", "powers_off": true,
+                "url": "http://192.0.2.7:38400/",
                 "plan": {"discards": true, "refusal": null, "warnings": ["Up to 9 MB are lost."]},
                 "progress": {"state": "failed", "fault": "its disk is full"}}),
             "_erase_board" | "_retire_board" => json!({"accepted": true}),

@@ -139,3 +139,29 @@ fn board_is_erased_only_once_its_name_is_typed_and_a_failure_is_shown() {
         browser.assert_console_clean();
     });
 }
+
+#[test]
+fn erasure_links_to_its_progress_once_the_board_has_stopped() {
+    exclusive(|| {
+        let canned = CannedBoard::serve(CannedState::ring(2));
+        let browser = Browser::start();
+        browser.open(&canned.page());
+        browser.go("boards");
+        browser.run(
+            "const send = fetch; let isStopped = false;
+             window.fetch = (to, it) => {
+               if (isStopped) return Promise.reject(new TypeError());
+               isStopped = `${it?.body}`.includes('_erase_board');
+               return send(to, it);
+             }",
+        );
+        browser.click("#erase-board");
+        browser.wait_for_text("#form-title", "Erase a board");
+        browser.click("#form-go");
+        browser.wait_for_text("#form-fields", "Type attic to confirm");
+        browser.fill("#field-board", "attic");
+        browser.click("#form-go");
+        let link = "#notice-texts a[href='http://192.0.2.7:38400/']";
+        browser.wait_for_text(link, "Show the progress");
+    });
+}
