@@ -111,7 +111,7 @@ take_modules() {
 }
 
 # Modules that every board has.
-common_modules="tcp_bbr ext4 squashfs overlay vfat nls_cp437 nls_ascii nls_iso8859-1 sd_mod"
+common_modules="tcp_bbr tcp_diag ext4 squashfs overlay vfat nls_cp437 nls_ascii nls_iso8859-1 sd_mod"
 # iwd uses the kernel's cryptography.
 iwd_modules="algif_hash algif_skcipher ecb cmac des_generic sha512"
 
