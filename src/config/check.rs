@@ -152,7 +152,7 @@ impl Config {
         if let Some(scope) = take(file, "loopback", &file.loopback, |text: &String| {
             Scope::from_word(text)
         })? {
-            self.loopback = scope;
+            (self.loopback, self.loopback_is_for_all) = (scope, true);
         }
         Ok(())
     }

@@ -69,7 +69,7 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
     ),
     (
         "loopback",
-        "\"read\", \"write\" or \"admin\", for example loopback = \"admin\"",
+        "\"read\", \"write\" or \"admin\", for example loopback = \"read\"",
     ),
     (
         "soap_writes",
@@ -205,7 +205,7 @@ pub struct File {
     pub pairing: Written<bool>,
     /// The path of the cluster key file.
     pub key_file: Written<String>,
-    /// The access scope of processes on the board itself.
+    /// The access scope of every account on the board itself.
     pub loopback: Written<String>,
     /// Whether SOAP actions may make changes.
     pub soap_writes: Written<bool>,

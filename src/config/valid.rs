@@ -45,8 +45,10 @@ pub struct Config {
     /// The file that the cluster key is read from at startup; `None` is the one in the data
     /// directory, if any.
     pub key_file: Option<PathBuf>,
-    /// The access scope of processes on the board itself that present no credentials.
+    /// The access scope of root and the board's own user, on the board and without credentials.
     pub loopback: Scope,
+    /// The file sets `loopback`, which then applies to every account on the board.
+    pub loopback_is_for_all: bool,
     /// Whether SOAP actions may make changes.
     pub soap_writes: bool,
     /// Whether to answer mDNS for `NAME.local` and `roundel.local`, and direct port 80 to the web
@@ -224,6 +226,7 @@ impl Config {
             open: false,
             key_file: None,
             loopback: Scope::Admin,
+            loopback_is_for_all: false,
             soap_writes: false,
             mdns: false,
             httpmu: false,
@@ -289,7 +292,7 @@ impl Config {
             "open": self.open,
             "pairing": self.pairs,
             "key_file": self.key_file.as_ref().map(|path| path.to_string_lossy()),
-            "loopback": self.loopback.as_str(),
+            "loopback": self.loopback_is_for_all.then_some(self.loopback.as_str()),
             "soap_writes": self.soap_writes,
             "mdns": self.mdns,
             "httpmu": self.httpmu,

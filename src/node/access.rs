@@ -219,6 +219,7 @@ pub(super) fn access_policy(
     AccessPolicy {
         keys,
         loopback: config.loopback,
+        loopback_is_for_all: config.loopback_is_for_all,
         soap_writes: config.soap_writes,
         on_link: Arc::new(move |address| on_link.contains(address)),
         now: Arc::new(move || {

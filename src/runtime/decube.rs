@@ -12,7 +12,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 use roundel_service::Failure;
 use roundel_service::front::frame::{FrameRequest, error_frame};
@@ -22,6 +21,7 @@ use roundel_wire::foreign::{Frame, Header, Version};
 use roundel_wire::frame::HEADER_BYTES;
 use roundel_wire::jsonrpc::Code;
 
+use super::origin::Origin;
 use super::reception::{Connections, Options, Slot, stopped};
 use super::tls::Channel;
 
@@ -33,12 +33,12 @@ const READ_BYTES_MAX: usize = 16 * 1_024;
 /// Serves a peer until it disconnects or the board shuts down.
 pub(crate) async fn serve(
     mut channel: Channel,
-    (from, local): (SocketAddr, SocketAddr),
+    origin: Origin,
     slot: Arc<Slot>,
     connections: Arc<Connections>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let options = &connections.options;
+    let (options, from) = (&connections.options, origin.from);
     let secure = matches!(channel, Channel::Tls(_));
     loop {
         let mut memory = connections.request_memory(&slot, from);
@@ -56,8 +56,9 @@ pub(crate) async fn serve(
         let request = FrameRequest {
             frame,
             from,
-            local,
+            local: origin.local,
             secure,
+            is_privileged: origin.is_privileged,
         };
         let arrival = Arrival {
             source: slot.source(from),

@@ -38,7 +38,8 @@ use roundel_telemetry as telemetry;
 use roundel_wire::foreign::{is_foreign, is_version};
 use roundel_wire::zmtp;
 
-use super::reception::{Client, Connections, Full, Options, Queued, Slot, canonical, stopped};
+use super::origin::Origin;
+use super::reception::{Client, Connections, Full, Options, Queued, Slot, stopped};
 use super::{http, router};
 
 /// A connection from another board, from which nothing has been read yet.
@@ -90,7 +91,7 @@ pub async fn serve(
             () = stopped(&mut shutdown) => return,
         };
         let (stream, from) = match accepted {
-            Ok((stream, from)) => (stream, canonical(from)),
+            Ok(accepted) => accepted,
             Err(error) => {
                 // Out of descriptors or memory: a busy loop would make it worse.
                 tracing::debug!(%error, "cannot accept a connection");
@@ -98,10 +99,13 @@ pub async fn serve(
                 continue;
             }
         };
-        let admitted = match connections.limiter.admit(from.ip()) {
+        let Ok(origin) = Origin::of(&stream, from) else {
+            continue;
+        };
+        let admitted = match connections.admit(origin) {
             Ok(slot) => Some(Admitted::Now(slot)),
             Err(Full::Source) => {
-                let queued = connections.limiter.backlog().enqueue(from.ip());
+                let queued = connections.limiter.backlog().enqueue(origin.from.ip());
                 queued.map(Admitted::Later)
             }
             Err(Full::Board) => None,
@@ -114,7 +118,7 @@ pub async fn serve(
         let (connections, shutdown) = (connections.clone(), shutdown.clone());
         tokio::spawn(serve_connection(
             stream,
-            from,
+            origin,
             admitted,
             connections,
             frames,
@@ -133,7 +137,7 @@ enum Admitted {
 /// Serves one connection by the protocol that its first byte names.
 async fn serve_connection(
     stream: TcpStream,
-    from: SocketAddr,
+    origin: Origin,
     admitted: Admitted,
     connections: Arc<Connections>,
     frames: mpsc::Sender<FrameConnection>,
@@ -143,7 +147,7 @@ async fn serve_connection(
     let slot = match admitted {
         Admitted::Now(slot) => slot,
         Admitted::Later(queued) => {
-            let admitted = queued.admitted(|| connections.limiter.admit(from.ip()));
+            let admitted = queued.admitted(|| connections.admit(origin));
             match Box::pin(admitted).await {
                 Some(slot) => slot,
                 None => return reject(&stream),
@@ -159,6 +163,7 @@ async fn serve_connection(
         return;
     };
     if is_version(first) && !is_foreign(kind) {
+        let from = origin.from;
         return forward_to_driver(FrameConnection { stream, from, slot }, &frames);
     }
     let slot = Arc::new(slot);
@@ -166,7 +171,7 @@ async fn serve_connection(
         stream,
         first,
         deadline,
-        from,
+        origin,
         slot: slot.clone(),
         posts,
         shutdown,

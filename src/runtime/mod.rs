@@ -33,6 +33,7 @@ mod memory_compare;
 pub mod memorydir;
 mod offload;
 pub mod opening;
+pub mod origin;
 mod overwrite;
 pub mod owner;
 mod post;

@@ -17,14 +17,14 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use roundel_proto::zmtp::{Arrival, Connection};
-use roundel_service::exchange::{Answer, Request};
+use roundel_service::exchange::Answer;
 use roundel_service::quota::{Overload, RequestMemory};
 use roundel_telemetry as telemetry;
 use roundel_wire::zmtp::SocketType;
 use roundel_wire::zre::Uuid;
 
 use super::post;
-use super::reception::{Client, Connections, Pace, canonical, stopped};
+use super::reception::{Client, Connections, Pace, stopped};
 use super::zmtp::Channel;
 use super::zre::{self, PeerMessage};
 
@@ -36,15 +36,13 @@ pub(crate) async fn serve_connection(client: Client, connections: Arc<Connection
     let Client {
         stream,
         deadline,
-        from,
+        origin,
         slot,
         posts,
         mut shutdown,
         ..
     } = client;
-    let Ok(local) = stream.local_addr().map(canonical) else {
-        return;
-    };
+    let from = origin.from;
     let mut client = Socket::new(stream, deadline);
     loop {
         let mut memory = connections.request_memory(&slot, from);
@@ -60,8 +58,7 @@ pub(crate) async fn serve_connection(client: Client, connections: Arc<Connection
             if let (Some(peer), Some(zre)) = (client.peer, &connections.options.zre) {
                 let message = PeerMessage {
                     peer,
-                    from,
-                    local,
+                    origin,
                     frames,
                 };
                 if zre.send(message).await.is_err() {
@@ -74,7 +71,7 @@ pub(crate) async fn serve_connection(client: Client, connections: Arc<Connection
         let Some((envelope, request)) = split(frames, &mut envelope_memory) else {
             return client.channel.refuse(&Overload::Bodies.to_string()).await;
         };
-        let request = Request::of_message(request, from, local);
+        let request = origin.request(request);
         let work = async {
             let answer = connections.handle_request(request, memory, &slot).await;
             if !answer.delay.is_zero() {

@@ -148,6 +148,9 @@ pub struct Request {
     pub local: SocketAddr,
     /// Whether the request came over TLS.
     pub secure: bool,
+    /// The kernel has confirmed that the client runs on this board as root or as the board's own
+    /// user. That is never known of a datagram.
+    pub is_privileged: bool,
     /// The transport that carried the request.
     pub transport: Transport,
 }

@@ -90,7 +90,8 @@ pub fn refuse<T>(status: u16, reason: impl Into<String>) -> Result<T, Refusal> {
 }
 
 /// Returns whether a request comes from a process on this board: from loopback, or from the very
-/// address that it was sent to.
+/// address that it was sent to. Any account may run that process, so this grants no rights; see
+/// [`Service::has_loopback_rights`](crate::Service::has_loopback_rights).
 pub fn is_local(request: &Request) -> bool {
     let local = request.local.ip().to_canonical();
     match request.transport {
@@ -113,8 +114,8 @@ const FORWARDED: u128 = 0x100 << 112;
 
 pub const NEEDS_CREDENTIALS: &str = "this request came through a proxy, so it needs a \
     token, an S3 key, a share link or the owner's login; if only people at home can reach the \
-    proxy, `roundel call set_proxy_trust '[true]'` gives them the rights of its address, which on \
-    the board itself are the administrator's";
+    proxy, `roundel call set_proxy_trust '[true]'` gives them the rights of the proxy, which are \
+    the administrator's if it runs on a board as root";
 
 /// Returns whether a header field with this lower-case name says that its request was forwarded.
 #[doc(hidden)]

@@ -168,6 +168,7 @@ async fn handle_directly(
             from: from.parse().unwrap(),
             local: served.at,
             secure: false,
+            is_privileged: false,
             transport,
         })
         .await

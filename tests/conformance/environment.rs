@@ -57,6 +57,7 @@ pub fn environment(id: Id, at: SocketAddr) -> Environment {
             }))
             .subscribe(),
             loopback: Scope::Admin,
+            loopback_is_for_all: false,
             soap_writes: true,
             on_link: Arc::new(|_| true),
             now: {

@@ -61,6 +61,7 @@ fn request(path: &str, fields: &[(&str, &str)], pieces: &[Option<&[u8]>]) -> Str
         from: "192.0.2.7:50000".parse().unwrap(),
         local: "192.0.2.1:38400".parse().unwrap(),
         secure: false,
+        is_privileged: false,
         transport: Transport::Tcp,
     };
     let mut headers = Headers::default();

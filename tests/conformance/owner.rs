@@ -110,6 +110,7 @@ impl OwnedBoard {
             from: client.from.parse().unwrap(),
             local: AT.parse().unwrap(),
             secure: client.secure,
+            is_privileged: client.from == LOOPBACK,
             transport: Transport::Tcp,
         };
         self.board.service.handle(&request).await

@@ -54,6 +54,7 @@ pub fn request(line: &str, body: Bytes) -> Request {
         from: "127.0.0.1:9".parse().unwrap(),
         local: "127.0.0.1:38400".parse().unwrap(),
         secure: false,
+        is_privileged: true,
         transport: Transport::Tcp,
     }
 }

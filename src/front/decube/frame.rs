@@ -109,6 +109,7 @@ impl Deltas<'_> {
             from: request.from,
             local: request.local,
             secure: request.secure,
+            is_privileged: request.is_privileged,
             transport: Transport::Tcp,
         };
         let is_confidential = is_confidential(&head);

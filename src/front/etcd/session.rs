@@ -50,7 +50,8 @@ impl Session {
     ) -> Result<Self, RpcError> {
         let token = token.map(without_scheme).filter(|token| !token.is_empty());
         let channel = match (is_local(head), head.secure) {
-            (true, _) => Channel::Local,
+            (true, _) if service.has_loopback_rights(head) => Channel::Local,
+            (true, _) => Channel::OtherAccount,
             (false, true) => Channel::Tls,
             (false, false) => Channel::ClearText,
         };

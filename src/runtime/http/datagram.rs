@@ -135,7 +135,7 @@ fn admit_request(
     if let Some(answer) = service.refused(&entry) {
         return Err(outgoing(service, answer, &limits));
     }
-    let source = Source::of(&request, &entry);
+    let source = service.source_of(&request, &entry);
     let Ok(memory) = service
         .quota()
         .datagram(source, length + request.head_bytes())
@@ -287,6 +287,7 @@ fn request(message: httpu::Request, from: SocketAddr, local: SocketAddr) -> Requ
         from,
         local,
         secure: false,
+        is_privileged: false,
         transport: Transport::Udp,
     }
 }

@@ -8,12 +8,13 @@ use roundel_service::exchange::{Fields, Request, Transport};
 use roundel_service::http::proxy::is_proxy_field;
 use roundel_service::stream::Headers;
 
-/// The remote and local addresses of a connection, and whether it uses TLS.
+/// The remote and local addresses of a connection, and what is known about its client.
 #[derive(Clone, Copy)]
 pub(super) struct ConnectionInfo {
     pub(super) from: SocketAddr,
     pub(super) local: SocketAddr,
     pub(super) secure: bool,
+    pub(super) is_privileged: bool,
 }
 
 /// Builds a request from its head, without the body. `note_forwarded` gets one from a proxy.
@@ -43,6 +44,7 @@ pub(super) fn request_of(
         from: info.from,
         local: info.local,
         secure: info.secure,
+        is_privileged: info.is_privileged,
         transport: Transport::Tcp,
     };
     if head

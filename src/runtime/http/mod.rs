@@ -48,7 +48,7 @@ use roundel_service::http::streamed::is_streamed;
 use roundel_service::stream::{AnswerBody, GRANT_PERIOD, Grant};
 use roundel_telemetry as telemetry;
 
-use super::reception::{Client, Connections, Slot, canonical, stopped};
+use super::reception::{Client, Connections, Slot, stopped};
 use super::tls::{Channel, HANDSHAKE_BYTE, RingChoice};
 use super::{decube, opening, post};
 
@@ -98,14 +98,12 @@ pub(crate) async fn serve_connection(client: Client, connections: Arc<Connection
         stream,
         first,
         deadline,
-        from,
+        origin,
         slot,
         posts,
         shutdown,
     } = client;
-    let Ok(local) = stream.local_addr().map(canonical) else {
-        return;
-    };
+    let from = origin.from;
     prepare(&stream, limit::UNREAD_TIME_MAX);
     let _observed = slot.observe(&stream);
     let opened = match first {
@@ -124,15 +122,15 @@ pub(crate) async fn serve_connection(client: Client, connections: Arc<Connection
     if let Some((channel, choice)) = opened {
         let info = ConnectionInfo {
             from,
-            local,
+            local: origin.local,
             secure: first == HANDSHAKE_BYTE,
+            is_privileged: origin.is_privileged,
         };
         // Boxed like the other stages, so that a client that sends no request pays for none of
         // them.
         let slot = slot.clone();
         if opening::begins_frame(channel.buffered()) {
-            let ends = (from, local);
-            return Box::pin(decube::serve(channel, ends, slot, connections, shutdown)).await;
+            return Box::pin(decube::serve(channel, origin, slot, connections, shutdown)).await;
         }
         if http2::is_preface(channel.buffered()) {
             return Box::pin(http2::serve(channel, info, slot, connections, shutdown)).await;

@@ -202,10 +202,15 @@ impl ConnectionLimiter {
 
     /// Takes a slot for a new connection from `source`.
     pub(crate) fn admit(&self, source: IpAddr) -> Result<Slot, Full> {
-        let source = source.to_canonical();
-        if self.is_exempt(source) {
-            return Ok(Slot::exempt());
+        match self.is_exempt(source.to_canonical()) {
+            true => Ok(Slot::exempt()),
+            false => self.admit_counted(source),
         }
+    }
+
+    /// Takes a slot that counts towards the limits, whatever the address.
+    pub(crate) fn admit_counted(&self, source: IpAddr) -> Result<Slot, Full> {
+        let source = source.to_canonical();
         let mut counts = self.shared.counts();
         if counts.ordinary.of_source(source) >= self.per_source_max
             && !counts.ordinary.close_refused(source)
@@ -246,7 +251,7 @@ impl Slot {
         self.1.observe(stream)
     }
 
-    /// Returns whether the connection counts: it is neither from loopback nor from a member.
+    /// Returns whether the connection counts towards the limits.
     pub(crate) fn is_counted(&self) -> bool {
         self.0.is_some()
     }

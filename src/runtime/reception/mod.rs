@@ -29,6 +29,7 @@ use roundel_service::http::charge::Arrival;
 use roundel_service::quota::{Class, RequestMemory, Source};
 
 use super::offload::Offload;
+use super::origin::Origin;
 use super::tls::Terminator;
 use super::zre::PeerMessage;
 
@@ -53,7 +54,7 @@ pub struct Options {
     pub zmq: bool,
     /// The channel for messages from ZRE peers. If `None`, they are ignored.
     pub zre: Option<mpsc::Sender<PeerMessage>>,
-    /// Loopback does not count towards the limits. Tests set this to false.
+    /// Local accounts that need no credentials are exempt from the limits. Tests set this to false.
     pub loopback_is_exempt: bool,
     /// The counts of connections from other hosts. Clones of these options share them.
     pub strangers: ConnectionCounts,
@@ -130,6 +131,16 @@ impl Connections {
         }
     }
 
+    /// Takes a slot for a new connection. An account on this board that needs credentials is
+    /// counted, even though its address is loopback or that of a member.
+    pub(crate) fn admit(&self, origin: Origin) -> Result<Slot, Full> {
+        let has_rights = origin.is_privileged || self.service.env().entrance.loopback_is_for_all;
+        match origin.is_local() && !has_rights {
+            true => self.limiter.admit_counted(origin.from.ip()),
+            false => self.limiter.admit(origin.from.ip()),
+        }
+    }
+
     /// Returns an empty memory charge for the next request on a connection.
     pub(crate) fn request_memory(&self, slot: &Slot, from: SocketAddr) -> RequestMemory {
         self.service.quota().body(slot.source(from))
@@ -198,20 +209,11 @@ pub(crate) struct Client {
     pub(crate) first: u8,
     /// The deadline for the first request head or the handshake.
     pub(crate) deadline: Instant,
-    /// The client's address.
-    pub(crate) from: SocketAddr,
+    pub(crate) origin: Origin,
     pub(crate) slot: Arc<Slot>,
     /// The channel for replies that are to be sent as datagrams.
     pub(crate) posts: Option<mpsc::Sender<Post>>,
     pub(crate) shutdown: watch::Receiver<bool>,
-}
-
-/// Converts an IPv4-mapped IPv6 address from a dual-stack listener to IPv4.
-pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
-    match address.ip().to_canonical() {
-        ip if ip == address.ip() => address,
-        ip => SocketAddr::new(ip, address.port()),
-    }
 }
 
 // Released names, kept for programs that use them.

@@ -37,6 +37,7 @@ use roundel_service::{Failure, Service};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::zre::{SIGNATURE, Uuid};
 
+use super::origin::Origin;
 use super::share::Shares;
 use beacon::{receive, socket};
 use invitation::Invitations;
@@ -67,10 +68,8 @@ const INVITE_PERIOD: Duration = Duration::from_secs(1);
 pub struct PeerMessage {
     /// The peer's id, as claimed by its connection.
     pub peer: Uuid,
-    /// The peer's address.
-    pub from: SocketAddr,
-    /// The local address of the connection.
-    pub local: SocketAddr,
+    /// The connection on which the message arrived.
+    pub origin: Origin,
     /// All frames of the message.
     pub frames: Vec<Bytes>,
 }
@@ -391,7 +390,7 @@ impl Task {
     /// Handles a message from a peer. The network that knows the peer receives it.
     async fn handle_message(&mut self, heard: PeerMessage) {
         let now = self.now();
-        let from = heard.from.ip().to_canonical();
+        let from = heard.origin.from.ip().to_canonical();
         let knows = |kind| {
             let network = self.networks.get(&kind);
             network.is_some_and(|(network, _)| network.knows(&heard.peer))
@@ -410,7 +409,7 @@ impl Task {
         // A peer that has just entered needs its link before anything is whispered to it.
         self.drain_outputs(kind).await;
         while let Some(event) = self.network(kind).and_then(Network::poll_event) {
-            self.handle_event(kind, event, Some((heard.from, heard.local)));
+            self.handle_event(kind, event, Some(heard.origin));
         }
     }
 

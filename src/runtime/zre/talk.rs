@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use roundel_base::limit;
 use roundel_proto::zre::Event;
 use roundel_proto::zre::once::Action;
-use roundel_service::exchange::Request;
 use roundel_service::relay::Log;
 use roundel_wire::zre::Uuid;
 
 use super::{BOARD_HEADER, NetworkKind, Task};
+use crate::origin::Origin;
 use crate::rate::RateLimiter;
 
 /// Bytes charged for a whispered call besides its text: its task.
@@ -57,12 +57,7 @@ impl PeerLog {
 }
 
 impl Task {
-    pub(super) fn handle_event(
-        &mut self,
-        kind: NetworkKind,
-        event: Event,
-        addresses: Option<(SocketAddr, SocketAddr)>,
-    ) {
+    pub(super) fn handle_event(&mut self, kind: NetworkKind, event: Event, origin: Option<Origin>) {
         let actions = match (kind, event) {
             (NetworkKind::Wide, Event::Enter(id)) => self.enter_wide(id).unwrap_or_default(),
             (NetworkKind::Wide, Event::Exit(id, _)) => {
@@ -75,9 +70,9 @@ impl Task {
                 self.once.handle_local(true, &id, &name.unwrap_or_default())
             }
             (NetworkKind::Lan, Event::Exit(id, name)) => self.once.handle_local(false, &id, &name),
-            (_, Event::Whisper(id, content)) => match (&content[..], addresses) {
-                ([request], Some(addresses)) if is_request(request) => {
-                    self.serve_request(kind, id, request.clone(), addresses);
+            (_, Event::Whisper(id, content)) => match (&content[..], origin) {
+                ([request], Some(origin)) if is_request(request) => {
+                    self.serve_request(kind, id, request.clone(), origin);
                     Vec::new()
                 }
                 ([frame], _) if kind == NetworkKind::Wide => {
@@ -190,17 +185,11 @@ impl Task {
 
     /// Passes a request to the service and whispers the reply. The service limits concurrent calls,
     /// and a waiting call holds only its own address's memory.
-    fn serve_request(
-        &mut self,
-        kind: NetworkKind,
-        peer: Uuid,
-        body: Bytes,
-        addresses: (SocketAddr, SocketAddr),
-    ) {
+    fn serve_request(&mut self, kind: NetworkKind, peer: Uuid, body: Bytes, origin: Origin) {
         let Some(queue) = self.links.get(&(kind, peer)).map(|it| it.consumer.clone()) else {
             return;
         };
-        let call = self.calls.consumer(addresses.0.ip());
+        let call = self.calls.consumer(origin.from.ip());
         let Some(charge) = call.charge(CALL_OVERHEAD_BYTES + body.len()) else {
             let refused = self.service.refuse_with(503, TOO_MANY_CALLS);
             self.whisper(kind, &peer, refused.body);
@@ -208,7 +197,7 @@ impl Task {
         };
         let (service, answers) = (self.service.clone(), self.answers.clone());
         tokio::spawn(async move {
-            let request = Request::of_message(body, addresses.0, addresses.1);
+            let request = origin.request(body);
             let refusal = |reason| service.refuse_with(503, reason).body;
             let run = async {
                 let answer = service.handle(&request).await;

@@ -81,8 +81,10 @@ impl Client {
 /// How a call reached this board.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Channel {
-    /// From a process on this board.
+    /// From an account on this board that needs no credentials.
     Local,
+    /// From any other account on this board.
+    OtherAccount,
     /// From another host, over TLS.
     Tls,
     /// From another host, without encryption.

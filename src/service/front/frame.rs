@@ -19,6 +19,8 @@ pub struct FrameRequest {
     pub local: SocketAddr,
     /// Whether the frame came inside TLS.
     pub secure: bool,
+    /// See [`Request::is_privileged`](crate::exchange::Request::is_privileged).
+    pub is_privileged: bool,
 }
 
 /// The answer to a [`FrameRequest`].

@@ -17,7 +17,7 @@ use roundel_wire::jsonrpc::Code;
 use super::charge::is_heavy;
 use super::path::RPC;
 use crate::exchange::{Answer, Post, Request, Transport, Work};
-use crate::principal::Principal;
+use crate::principal::{Principal, is_local};
 use crate::quota::{Class, Overload, Source};
 use crate::{Failure, Service};
 
@@ -73,6 +73,13 @@ impl Service {
             return Err(Failure::params(
                 "header X-Async-Location must name the host that sent the request; responses are \
                  not posted to other hosts",
+            ));
+        }
+        // The board would send that request as its own user, with the owner's rights.
+        if is_local(request) && callback.to.port() == request.local.port() {
+            return Err(Failure::params(
+                "header X-Async-Location names the board itself; give the port on which your \
+                 program listens",
             ));
         }
         if request.transport == Transport::Udp && principal.seal.is_none() {

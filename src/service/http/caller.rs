@@ -82,8 +82,10 @@ pub type NowSource = Arc<dyn Fn() -> Now + Send + Sync>;
 pub struct AccessPolicy {
     /// The current keys and access state.
     pub keys: watch::Receiver<Arc<Keys>>,
-    /// The scope granted to processes on this board.
+    /// The scope granted to root and to the board's own user on this board.
     pub loopback: Scope,
+    /// Whether all other accounts on this board have that scope too.
+    pub loopback_is_for_all: bool,
     /// Whether SOAP actions may change anything.
     pub soap_writes: bool,
     /// Distinguishes unauthenticated clients on the LAN from remote ones.
@@ -252,13 +254,19 @@ impl Service {
         }
     }
 
+    /// Returns whether a request comes from an account on this board that needs no credentials. Any
+    /// other account is an unauthenticated client on the LAN.
+    pub fn has_loopback_rights(&self, request: &Request) -> bool {
+        is_local(request) && (request.is_privileged || self.env().entrance.loopback_is_for_all)
+    }
+
     /// Identifies a sender without credentials.
     pub fn identify_by_address(&self, request: &Request) -> Principal {
         let policy = &self.env().entrance;
-        let caller = match is_local(request) {
+        let caller = match self.has_loopback_rights(request) {
             true => Caller::Loopback(policy.loopback),
             false => Caller::Stranger {
-                on_link: (policy.on_link)(request.from.ip().to_canonical()),
+                on_link: is_local(request) || (policy.on_link)(request.from.ip().to_canonical()),
             },
         };
         Principal {

@@ -11,7 +11,6 @@ use crate::web::is_asset;
 use crate::quota::{Overload, Source, has_credentials};
 
 use crate::Service;
-use crate::principal::is_local;
 
 /// A document up to this size is not charged, so that the page loads while other clients hold all
 /// memory for responses.
@@ -33,15 +32,14 @@ impl Entry {
     }
 }
 
-impl Source {
-    /// Returns the source of a request, for transports on which only processes on this board are
-    /// exempt from the limits.
-    pub fn of(request: &Request, entry: &Entry) -> Self {
-        Source::new(request.from.ip(), is_local(request), entry.caller())
-    }
-}
-
 impl Service {
+    /// Returns the source of a request, for transports on which members are not exempt from the
+    /// limits.
+    pub fn source_of(&self, request: &Request, entry: &Entry) -> Source {
+        let is_exempt = self.has_loopback_rights(request);
+        Source::new(request.from.ip(), is_exempt, entry.caller())
+    }
+
     /// As [`Service::attend`], within the limits of the request's source.
     pub fn attend_charged<'a>(
         &'a self,
@@ -69,7 +67,7 @@ impl Service {
 
     /// As [`Service::attend_charged`], for a request whose text is not charged yet.
     pub(super) async fn charge_and_attend(&self, request: &Request, entry: Entry) -> Answer {
-        let source = Source::of(request, &entry);
+        let source = self.source_of(request, &entry);
         let mut memory = self.quota().body(source);
         if let Err(overload) = memory.resize(request.body.len()) {
             return self.overloaded(overload);

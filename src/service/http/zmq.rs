@@ -21,7 +21,7 @@ const METHOD: &str = "ZMQ";
 
 impl Request {
     /// Creates the request for a message's last frame. `from` and `local` are the connection's
-    /// ends.
+    /// ends. The client is not privileged.
     pub fn of_message(body: Bytes, from: SocketAddr, local: SocketAddr) -> Self {
         Request {
             method: METHOD.to_owned(),
@@ -32,6 +32,7 @@ impl Request {
             from,
             local,
             secure: false,
+            is_privileged: false,
             transport: Transport::Zmq,
         }
     }

@@ -84,12 +84,11 @@ pub struct Source {
 }
 
 impl Source {
-    /// Classifies a sender. `is_local`: it runs on this board. `caller` is none if its credentials
-    /// were refused.
-    pub(crate) fn new(address: IpAddr, is_local: bool, caller: Option<Caller>) -> Self {
+    /// Classifies a sender. `caller` is none if its credentials were refused.
+    pub(crate) fn new(address: IpAddr, is_exempt: bool, caller: Option<Caller>) -> Self {
         Source {
             address: address.to_canonical(),
-            class: match (is_local, caller.is_some_and(has_credentials)) {
+            class: match (is_exempt, caller.is_some_and(has_credentials)) {
                 (true, _) => Class::Exempt,
                 (false, true) => Class::Authenticated,
                 (false, false) => Class::Unauthenticated,

@@ -80,7 +80,9 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
 }
 
 fn measure_roundel(context: &Context, signed: bool) -> Result<crate::measure::Measurement, Fault> {
-    let mut ring = Ring::start(context, &crate::process::free_ports::<1>()?)?;
+    let ports = crate::process::free_ports::<1>()?;
+    // Otherwise all clients would share the limits of one unauthenticated client.
+    let mut ring = Ring::start_program(context, &context.binary, &ports, "loopback = 'admin'")?;
     ring.settle()?;
     let address = ring.addresses[0];
     let session = || match signed {

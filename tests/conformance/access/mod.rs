@@ -119,9 +119,10 @@ pub fn get(id: u64, key: &str) -> Value {
     json!({"jsonrpc": "2.0", "id": id, "method": "get", "params": {"key": key}})
 }
 
-/// Changes the request's source to a process on the board itself.
+/// Changes the request's source to root on the board itself.
 pub fn from_local(mut request: Request) -> Request {
     request.from = SocketAddr::new(request.local.ip(), 50_000);
+    request.is_privileged = true;
     request
 }
 

@@ -195,7 +195,9 @@ async fn signed_datagram_is_answered_in_full_despite_an_unauthenticated_flood() 
 
 #[tokio::test]
 async fn forgeable_source_address_does_not_count_as_local() {
-    let harness = keyed_harness();
+    let harness = harness_with(Access::Keyed, Some(Keyring::new(key(1))), |env| {
+        env.entrance.loopback_is_for_all = true;
+    });
     let at: SocketAddr = BOARD_ADDRESS.parse().unwrap();
     let own_as_v6 = format!("[::ffff:{}]:50000", at.ip());
     let admits = json!({"jsonrpc": "2.0", "id": 1, "method": "accept_node",

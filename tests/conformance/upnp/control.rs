@@ -37,8 +37,8 @@ async fn call(
     let target = format!("/service/{path}/control");
     let body = envelope(service, action, arguments);
     let mut request = request("POST", &target, &[XML, ("SOAPACTION", &named)], &body);
-    // Call from the board itself, which may invoke every action.
-    request.from = request.local;
+    // Call as root on the board itself, who may invoke every action.
+    (request.from, request.is_privileged) = (request.local, true);
     board.service.handle(&request).await
 }
 

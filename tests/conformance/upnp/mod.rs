@@ -45,6 +45,7 @@ pub fn request(
         from: CLIENT_ADDRESS.parse::<SocketAddr>().unwrap(),
         local: BOARD_ADDRESS.parse().unwrap(),
         secure: false,
+        is_privileged: false,
         transport: Transport::Tcp,
     }
 }
