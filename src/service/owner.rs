@@ -17,6 +17,7 @@
 //!
 //! Sources: RFC 6265 and its revision (SameSite); OWASP Session Management Cheat Sheet.
 
+use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -309,7 +310,14 @@ impl Service {
     ) -> Result<Answer, Refusal> {
         let owner = self.env().owner.clone();
         let was_claimed = owner.is_claimed();
-        let token = owner.ask(request.from.ip(), ask).await.or_else(refused)?;
+        // A local process can choose among millions of loopback addresses, and other accounts
+        // must not use up the attempts of root.
+        let source = match is_local(request) {
+            true if self.has_loopback_rights(request) => Ipv4Addr::LOCALHOST.into(),
+            true => Ipv4Addr::UNSPECIFIED.into(),
+            false => request.from.ip(),
+        };
+        let token = owner.ask(source, ask).await.or_else(refused)?;
         if !was_claimed {
             self.ownership().on_first_password().await;
             self.failover().on_first_claim().await;
@@ -325,10 +333,11 @@ impl Service {
     /// Reveals the code only to a local caller with the admin scope. A local address alone is not
     /// enough, since it may be a proxy with anybody behind it.
     fn owner_code(&self, request: &Request, caller: Caller) -> Result<Answer, Refusal> {
-        if !is_local(request) {
+        if !is_local(request) || matches!(caller, Caller::Stranger { .. }) {
             return refuse(
                 403,
-                "the code is shown only on the board itself; run `roundel key owner-code` there",
+                "the code is shown only on the board itself; run `sudo roundel key owner-code` \
+                 there",
             );
         }
         if self.granted_scope(caller) < Scope::Admin {

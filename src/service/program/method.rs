@@ -200,7 +200,7 @@ impl Service {
         match context.caller {
             Caller::Stranger { .. } => refuse(
                 "only authenticated clients may submit code; use --key FILE or a token, or run \
-                 the command on the board itself",
+                 the command with `sudo` on the board itself",
             ),
             caller if self.granted_scope(caller) < Scope::Write => {
                 refuse("submitting code requires the scope 'write'; use another token")
