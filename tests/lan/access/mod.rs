@@ -40,7 +40,7 @@ use crate::keys::give_key;
 /// with `loopback = "read"`, as behind a proxy. `-` means that the whole request is refused.
 const GRANTS: &str = "
 caller          board  strict  lan    lan-tls  board-udp  strict-udp  lan-udp
-nobody          admin  read    read   read     admin      read        read
+nobody          admin  read    read   read     read       read        read
 token-read      read   read    -      read     read       read        -
 token-write     write  write   -      write    write      write       -
 token-admin     admin  admin   -      admin    admin      admin       -
@@ -53,7 +53,7 @@ foreign-origin  -      -       -      -        -          -           -
 /// The same for a private ring. `public` allows no method, and every document except `/metrics`.
 const GRANTS_PRIVATE: &str = "
 caller          board  strict  lan    lan-tls  board-udp  strict-udp  lan-udp
-nobody          admin  read    public public   admin      read        public
+nobody          admin  read    public public   public     read        public
 token-read      read   read    -      read     read       read        -
 token-write     write  write   -      write    write      write       -
 token-admin     admin  admin   -      admin    admin      admin       -
