@@ -59,7 +59,8 @@ impl Login {
                 .map(PathBuf::from)
                 .filter(|it| it.is_absolute())
         };
-        let config = folder("XDG_CONFIG_HOME").or(folder("HOME").map(|it| it.join(".config")));
+        let home = super::sudo::home().or_else(|| folder("HOME"));
+        let config = folder("XDG_CONFIG_HOME").or(home.map(|it| it.join(".config")));
         Some(config?.join("roundel/login.json"))
     }
 
@@ -112,8 +113,11 @@ impl Login {
 
     /// Returns the ring's board that has an address now, and saves that: the ring's address moves.
     pub(crate) async fn identify(&self, address: SocketAddr) -> Option<Board> {
-        // A local process has rights of its own.
-        Some(address).filter(|it| !it.ip().to_canonical().is_loopback())?;
+        let is_local = address.ip().to_canonical().is_loopback();
+        if is_local && nix::unistd::geteuid().is_root() {
+            // Root has rights of its own.
+            return None;
+        }
         let mut probe = Client::new(address).with_tls(Tls::Unpinned);
         let reply = timeout(ANSWER_TIME_MAX, probe.call("get_node_state", &json!({}))).await;
         let Ok(Err(super::rpc::RpcError::OtherBoard { found: id, .. })) = reply else {
@@ -121,6 +125,10 @@ impl Login {
         };
         let (board, mut login) = (Board { id, address }, self.clone());
         if !login.knows(id) {
+            if is_local {
+                // Commands for a local ring, such as the demo, must not wait for the login's ring.
+                return None;
+            }
             // It may have joined since the list was saved. Only a stored board can confirm that.
             let refreshed = timeout(REFRESH_TIME_MAX, self.refresh(&self.boards)).await;
             (_, login) = refreshed.ok()?.ok().filter(|(_, login)| login.knows(id))?;

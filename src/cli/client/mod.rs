@@ -5,7 +5,7 @@
 //! | [`args`], [`target`] | the shared arguments; the board that they select |
 //! | [`rpc`], [`tls`], [`credential`] | JSON-RPC over HTTP; TLS; authentication |
 //! | [`fleet`], `feed` | failover to another board of the ring; the changes of a watch |
-//! | `login` | the stored boards and token |
+//! | `login`, `sudo` | the stored boards and token; the account that they are stored for |
 //! | `zone` | the interfaces of link-local IPv6 addresses |
 //! | [`shape`], [`pages`] | the types of results; pagination |
 
@@ -20,6 +20,7 @@ pub mod pages;
 pub(crate) mod rings;
 pub mod rpc;
 pub mod shape;
+pub(crate) mod sudo;
 pub mod target;
 pub mod tls;
 pub(crate) mod zone;

@@ -45,16 +45,14 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     };
     let cluster = args.cluster.as_ref().map(|name| name.as_str());
     let is_other_cluster = cluster.is_some() && cluster != login.cluster.as_deref();
-    if is_other_cluster || args.node.as_ref().is_some_and(|it| !it.is_empty()) {
+    let has_node = args.node.as_ref().is_some_and(|it| !it.is_empty());
+    // On a board, a command such as `leave` means that board.
+    if is_other_cluster || has_node || has_local_board(args).await {
         let address = connect_among(args, &login.boards).await?.address();
         return match login.identify(address).await {
             Some(board) => login.client(board),
             None => client(args, address),
         };
-    }
-    // On a board, a command such as `leave` means that board.
-    if has_local_board(args).await {
-        return client(args, LOCAL);
     }
     match login.connect(&login.boards).await {
         // A new router gives every board a new address.

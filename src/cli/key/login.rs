@@ -1,12 +1,14 @@
 //! `roundel login` and `roundel logout`.
 
 use std::io::{IsTerminal, Write, stdin};
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
 use crate::client::args::ClientArgs;
 use crate::client::login::{Board, Login};
 use crate::client::rpc::Client;
+use crate::client::sudo::Sudoer;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, note};
@@ -20,8 +22,12 @@ options, and use any board that is online. A token is created for this computer,
 owner's password or with --key; neither is stored. The web page shows the command for each new \
 token.
 
+On a board, only root and the board's own user need no login. `sudo roundel login` needs no \
+password there, and stores the login for the account that calls sudo.
+
 Examples:
   roundel login
+  sudo roundel login
   roundel login --key cluster.key
   roundel login --node 192.168.1.7 --tls ID --token TOKEN")]
 pub(crate) struct Args {
@@ -34,11 +40,13 @@ pub(crate) struct Args {
 
 /// Verifies the credentials, and stores the login.
 pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let sudoer = Sudoer::find()?;
     let mut client = target::connect_anew(&args.client).await?;
     let name = token_name();
     let params = json!({"name": name, "scope": args.scope});
     let given = args.client.token.clone().filter(|it| !it.is_empty());
-    let (id, created) = match create_token(&mut client, given.is_none().then_some(&params)).await {
+    let wanted = given.is_none().then_some(&params);
+    let (id, created) = match create_token(&mut client, wanted, sudoer.is_some()).await {
         Err(refusal)
             if refusal.kind() == Kind::Unauthorised
                 && !client.has_credential()
@@ -60,18 +68,13 @@ pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
         name: created.is_some().then_some(name),
         token: created.or(given),
     };
-    let earlier = Login::load(&ClientArgs::default()).ok().flatten();
-    if let Some(earlier) = earlier.filter(|it| it.token != login.token) {
-        revoke(&earlier, &[&earlier, &login]).await;
-    }
-    let path = login.save().map_err(|error| {
-        let what = format!("cannot store the login: {error}");
-        Failure::new(
-            Kind::Failed,
-            what,
-            "set XDG_CONFIG_HOME to a folder that you may write",
-        )
-    })?;
+    let path = match store(&login, sudoer).await {
+        Ok(path) => path,
+        Err(failure) => {
+            revoke(&login, &[&login]).await;
+            return Err(failure);
+        }
+    };
     login.connect(&login.boards).await?;
     Ok(match args.client.json {
         true => writeln!(
@@ -81,6 +84,24 @@ pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
         ),
         false => writeln!(out, "logged in; stored in {}", path.display()),
     }?)
+}
+
+/// Replaces the stored login, and revokes the token of the earlier one.
+async fn store(login: &Login, sudoer: Option<Sudoer>) -> Result<PathBuf, Failure> {
+    sudoer.map_or(Ok(()), Sudoer::switch)?;
+    let earlier = Login::load(&ClientArgs::default()).ok().flatten();
+    let path = login.save().map_err(|error| {
+        let what = format!("cannot store the login: {error}");
+        Failure::new(
+            Kind::Failed,
+            what,
+            "set XDG_CONFIG_HOME to a folder that you may write",
+        )
+    })?;
+    if let Some(earlier) = earlier.filter(|it| it.token != login.token) {
+        revoke(&earlier, &[&earlier, login]).await;
+    }
+    Ok(path)
 }
 
 fn token_name() -> String {
@@ -95,16 +116,25 @@ fn token_name() -> String {
 }
 
 /// Returns the board's id, and the result of `create_token` if a token is wanted and needed.
-async fn create_token(client: &mut Client, params: Option<&Value>) -> Result<(Id, Value), Failure> {
-    const NEXT: &str = "add --key FILE, or give the owner's password on a terminal. If the ring \
-        has no password yet, set one on its web page. It also creates tokens, under Access";
+async fn create_token(
+    client: &mut Client,
+    params: Option<&Value>,
+    is_sudo: bool,
+) -> Result<(Id, Value), Failure> {
+    const NEXT: &str = "on a board, run `sudo roundel login`. Elsewhere, add --key FILE, or give \
+        the owner's password on a terminal. If the ring has no password yet, set one on its web \
+        page. It also creates tokens, under Access";
     let own: Value = client.call_as("get_node_state", &json!({})).await?;
     let id = own["hash"].as_str().and_then(|it| it.parse().ok());
     let id = id.ok_or_else(|| Failure::failed("the board sent an invalid id"))?;
     let Some(params) = params else {
         return Ok((id, Value::Null));
     };
-    if own["access"] != "keyed" {
+    // An account on a board asks for the owner's rights this way, and a new ring grants it none.
+    let is_first_secret = own["access"] == "provisional"
+        && is_sudo
+        && client.address().ip().to_canonical().is_loopback();
+    if own["access"] != "keyed" && !is_first_secret {
         note("this ring is not confirmed, so it needs no token; log in again once it is");
         return Ok((id, Value::Null));
     }
@@ -121,6 +151,7 @@ async fn create_token(client: &mut Client, params: Option<&Value>) -> Result<(Id
 
 /// Revokes the token that the login has created, and removes the file.
 pub(crate) async fn log_out(json: bool, out: &mut Out) -> Result<(), Failure> {
+    Sudoer::find()?.map_or(Ok(()), Sudoer::switch)?;
     if let Ok(Some(login)) = Login::load(&ClientArgs::default()) {
         revoke(&login, &[&login]).await;
     }

@@ -34,8 +34,8 @@ pub struct Args {
     /// The port of the board on this machine.
     #[arg(long, value_name = "PORT", default_value_t = PORT_DEFAULT)]
     port: u16,
-    /// Authenticate with the cluster key in this file. Required if the `loopback` setting is not
-    /// "admin".
+    /// Authenticate with the cluster key in this file. Root and the board's own user need none,
+    /// unless the `loopback` setting restricts them.
     #[arg(long = "key", value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Print the result as JSON: code.
@@ -76,7 +76,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         }) => Err(Failure::new(
             Kind::Failed,
             error.to_string(),
-            "see the board's log for details",
+            "run the command with `sudo`, or pass the ring's current cluster key with --key FILE",
         )),
         _ => Err(Failure::new(
             Kind::Failed,

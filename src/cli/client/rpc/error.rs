@@ -290,8 +290,8 @@ fn remedy_for(code: i64, data: &Value) -> (Kind, String) {
         }
         CODE_UNAUTHORIZED => (
             Kind::Unauthorised,
-            "run `roundel login`, give --key FILE (the cluster key) or --token TOKEN (from \
-             `roundel key token`), or use `sudo` on a board",
+            "authenticate with --key FILE (the cluster key) or --token TOKEN (from `roundel key \
+             token`); on a board, use `sudo`, or run `sudo roundel login` once",
         ),
         CODE_METHOD_NOT_FOUND => (
             Kind::Failed,
