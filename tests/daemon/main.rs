@@ -6,6 +6,7 @@
 //! tests fail with a message otherwise. `tests/lan` covers rings of several boards on a LAN.
 
 mod access;
+mod account;
 mod author;
 mod backup;
 mod boundary;
