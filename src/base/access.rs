@@ -122,7 +122,7 @@ pub enum Caller {
 pub enum Refusal {
     /// The client is unauthenticated and the ring has an owner.
     #[error(
-        "this needs the owner's permission; use `roundel login` or a token, or `sudo` on a board"
+        "this needs the owner; use `roundel login` (on a board, `sudo roundel login`) or a token"
     )]
     Stranger,
     /// The client is unauthenticated, and the call needs more than a ring without an owner grants.

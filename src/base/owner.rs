@@ -41,18 +41,18 @@ pub enum Refused {
     /// No password has been set yet.
     #[error(
         "this board has no owner's password yet; set one on its web page, or with the code that \
-         `roundel key owner-code` prints on the board"
+         `sudo roundel key owner-code` prints on the board"
     )]
     Unclaimed,
     /// The password is wrong.
     #[error(
-        "the password is wrong; try again, or set a new one with the code that `roundel key \
+        "the password is wrong; try again, or set a new one with the code that `sudo roundel key \
          owner-code` prints on the board (on a flashed SD card, it is also in owner-code.txt)"
     )]
     WrongPassword,
     /// The code for setting a password is wrong or has expired.
     #[error(
-        "the code is wrong or has expired; `roundel key owner-code` on the board prints the \
+        "the code is wrong or has expired; `sudo roundel key owner-code` on the board prints the \
          current one (on a flashed SD card, see also owner-code.txt)"
     )]
     WrongCode,

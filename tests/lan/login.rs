@@ -83,7 +83,7 @@ fn login_works_on_a_board_that_joins_later_but_not_on_another_ring() {
     let (later, stranger) = (nodes[1].endpoint(), strangers[0].endpoint());
     let script = format!(
         "roundel put lamp on --node {later}
-         roundel put lamp on --node {stranger} 2>&1 | grep 'requires the cluster key'
+         roundel put lamp on --node {stranger} 2>&1 | grep 'needs the owner'
          ! grep -F {stranger} roundel/login.json"
     );
     run_on_laptop(&lab, &script);

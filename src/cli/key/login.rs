@@ -134,8 +134,12 @@ async fn create_token(
     let is_first_secret = own["access"] == "provisional"
         && is_sudo
         && client.address().ip().to_canonical().is_loopback();
-    if own["access"] != "keyed" && !is_first_secret {
-        note("this ring is not confirmed, so it needs no token; log in again once it is");
+    let has_owner = own["access"] == "keyed" || own["access"] == "closed";
+    if !has_owner && !is_first_secret {
+        note(
+            "this ring has no owner, so its keys need no token. If it refuses files, set a \
+             password on its web page, and log in again",
+        );
         return Ok((id, Value::Null));
     }
     let created = client

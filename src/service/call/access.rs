@@ -42,14 +42,15 @@ pub enum Denial {
     /// The same in a ring that has no owner yet.
     #[error(
         "files need an owner, and this ring has none yet; set a password on its web page and use \
-         `roundel login`, or use `sudo` on a board"
+         `roundel login`. On a board, use `sudo`, or `sudo roundel login` once"
     )]
     NoOwner,
     /// An unauthenticated client reads keys that are not published.
     #[error(
         "only the keys below 'public/' and other published prefixes can be read without \
-         permission; use `roundel login` or a token, or `sudo` on a board. The owner publishes \
-         keys with `roundel share keys:PREFIX --public`, or under Access on the web page"
+         permission; use `roundel login` (on a board, `sudo roundel login`) or a token. The \
+         owner publishes keys with `roundel share keys:PREFIX --public`, or under Access on the \
+         web page"
     )]
     Unpublished,
 }

@@ -174,8 +174,9 @@ impl Service {
                  configuration file, and restart it"
             }
             Caller::Stranger { .. } if needed == Scope::Admin => {
-                "a UPnP client on another machine may not change the ring's boards; run `roundel \
-                 join` or `roundel leave` on the board itself, or use the web page as its owner"
+                "a UPnP client on another machine may not change the ring's boards; run `sudo \
+                 roundel join` or `sudo roundel leave` on the board, or use the web page as its \
+                 owner"
             }
             Caller::Stranger { .. } if self.keys().access.has_owner() => {
                 "on a confirmed ring, a UPnP client on another machine can only read; to write, \

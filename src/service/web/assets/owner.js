@@ -19,7 +19,7 @@ const WAYS = {
   claim: {
     title: 'Claim this ring', go: 'Claim', path: 'claim', fields: ['code', 'new', 'again'],
     note: 'To prove that you own this board, enter the code that `roundel run` logged. '
-      + 'You can also run `roundel key owner-code` on the board to print it.',
+      + 'You can also run `sudo roundel key owner-code` on the board to print it.',
   },
   first: {
     title: 'Make this ring yours', go: 'Make it mine', path: 'claim', fields: ['new', 'again'],
