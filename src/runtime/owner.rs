@@ -26,6 +26,7 @@ use roundel_base::sync::lock;
 use roundel_base::text::without_mark;
 use roundel_base::time::Time;
 use roundel_proto::owner::{CODE_BYTES, Code, Owner, TOKEN_BYTES, Token, check_length};
+use roundel_script::BoxFuture;
 use roundel_security::password::{self, PasswordError, SALT_BYTES};
 use roundel_service::owner::{OwnerError, OwnerRequest, OwnerStore, SessionFuture};
 
@@ -261,6 +262,18 @@ impl OwnerStore for Keeper {
     fn code(&self) -> Result<String, OwnerError> {
         let random = random()?;
         Ok(self.owner().code(self.now(), random))
+    }
+
+    fn hash(&self) -> Option<String> {
+        self.owner().hash().ok().map(str::to_owned)
+    }
+
+    fn verify(self: Arc<Self>, password: String, hash: String) -> BoxFuture<'static, bool> {
+        Box::pin(async move {
+            let _hashing = self.hashing.lock().await;
+            let verified = tokio::task::spawn_blocking(move || password::verify(&password, &hash));
+            matches!(verified.await, Ok(Ok(true)))
+        })
     }
 
     fn ask(self: Arc<Self>, source: IpAddr, ask: OwnerRequest) -> SessionFuture {

@@ -36,6 +36,7 @@ use roundel_base::id::Id;
 use roundel_base::owner::Refused;
 use roundel_base::text::without_mark;
 use roundel_proto::owner::Token;
+use roundel_script::BoxFuture;
 use roundel_security::password::PasswordError;
 
 /// A request to the [`OwnerStore`]. Each counts as a login attempt of its source address.
@@ -114,6 +115,10 @@ pub trait OwnerStore: Send + Sync {
     /// # Errors
     /// [`OwnerError::NoEntropy`].
     fn code(&self) -> Result<String, OwnerError>;
+    /// Returns the hash of the owner's password.
+    fn hash(&self) -> Option<String>;
+    /// Returns whether a password has this hash. It takes as long as a login.
+    fn verify(self: Arc<Self>, password: String, hash: String) -> BoxFuture<'static, bool>;
     /// Handles a request and, on success, begins a session.
     fn ask(self: Arc<Self>, source: IpAddr, ask: OwnerRequest) -> SessionFuture;
 }
