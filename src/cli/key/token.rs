@@ -30,7 +30,8 @@ with is no longer accepted. Pass it with --token, in ROUNDEL_TOKEN, or as `Autho
 TOKEN`. Boards accept tokens only over TLS or from their own machine. Keep the token secret: \
 anyone who has it can use it.")]
 pub struct Args {
-    /// The token's permissions: read values, also write them, or also administer the ring.
+    /// The token's permissions: read values; also write them, and read and write files; or also
+    /// administer the ring. To read private files with `read`, add --bucket.
     #[arg(long, value_name = "SCOPE", value_parser = ["read", "write", "admin"],
         required_unless_present_any = ["list", "remove"])]
     scope: Option<String>,
@@ -43,7 +44,8 @@ pub struct Args {
     /// Limit a named token to the keys with this prefix.
     #[arg(long, value_name = "PREFIX", requires = "name")]
     prefix: Option<String>,
-    /// Limit a named token to this bucket.
+    /// Limit a named token to the files of this bucket, or of all with '*'. It reaches keys only
+    /// with --prefix.
     #[arg(long, value_name = "BUCKET", requires = "name")]
     bucket: Option<String>,
     /// List the named tokens.

@@ -41,7 +41,8 @@ pub(super) struct ShareArgs {
 pub(super) struct SetArgs {
     /// The site's name.
     site: String,
-    /// The scope of the calls that the site may make on this ring. A new site has none.
+    /// The scope of the calls that the site may make on this ring; `read` excludes private files.
+    /// A new site has none.
     #[arg(long, value_name = "SCOPE", group = "change",
         value_parser = ["none", "read", "write", "admin"])]
     allow: Option<String>,

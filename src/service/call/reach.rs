@@ -15,7 +15,7 @@ use crate::program::Reach;
 
 impl Reach {
     pub(crate) fn has_bucket(&self, bucket: &BucketName) -> bool {
-        self.bucket.as_deref() == Some(bucket.as_str())
+        (self.bucket.as_deref()).is_some_and(|it| it == bucket.as_str() || it == Self::ALL_BUCKETS)
     }
 
     /// Returns whether a range of etcd's keys is entirely below the prefix.

@@ -17,7 +17,10 @@ pub(super) const METHODS: &[Method] = &[
             Param::required("scope", "\"read\", \"write\" or \"admin\""),
             Param::optional("ttl_s", "seconds until it expires; never by default"),
             Param::optional("prefix", "limits it to the keys that begin with this text"),
-            Param::optional("bucket", "limits it to this bucket"),
+            Param::optional(
+                "bucket",
+                "gives it this bucket, or \"*\" for all, and limits it",
+            ),
         ],
         "{name, token}",
         "Creates a token that can be revoked. Only over TLS or on the board itself.",

@@ -234,7 +234,13 @@ impl Setting for ListedToken {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reach {
     pub(crate) prefix: Option<String>,
+    /// One bucket, or [`Reach::ALL_BUCKETS`].
     pub(crate) bucket: Option<String>,
+}
+
+impl Reach {
+    /// No bucket has this name, so a release that does not know it gives access to none.
+    pub(crate) const ALL_BUCKETS: &str = "*";
 }
 
 /// The definition that ends all earlier share links.

@@ -115,7 +115,10 @@ impl Service {
         })?;
         let reach = Reach {
             prefix: args.text_of("prefix")?.map(|_| args.prefix()).transpose()?,
-            bucket: args.bucket("bucket")?.map(|it| it.to_string()),
+            bucket: match args.text_of("bucket")? {
+                Some(all) if all == Reach::ALL_BUCKETS => Some(all.into_owned()),
+                _ => args.bucket("bucket")?.map(|it| it.to_string()),
+            },
         };
         let reach = Some(reach).filter(|it| *it != Reach::default());
         if reach.is_some() && scope == Scope::Admin {
