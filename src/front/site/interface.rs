@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use roundel_base::id::Id;
 use roundel_base::object::BucketName;
+use roundel_base::program::Kind;
 use roundel_base::site::SiteName;
 use roundel_script::BoxFuture;
 use roundel_security::identity::Identity;
@@ -13,8 +14,10 @@ use roundel_service::Failure;
 use roundel_service::context::CallContext;
 use roundel_service::front::site::{Link, Membership, OffSite, PairedSite, SiteLinks};
 use roundel_service::method::Outcome;
+use roundel_service::program::slot;
 use roundel_wire::jsonrpc::{Dest, Request};
 
+use super::definition::SiteBoards;
 use super::{SiteLink, Sites};
 
 impl Sites<'_> {
@@ -73,6 +76,14 @@ impl SiteLinks for Sites<'_> {
             name: site.name.clone(),
             pairing: site.pairing,
         }))
+    }
+
+    fn used_pairing(&self, site: &SiteName) -> Option<Id> {
+        let program = self.service.env().program.borrow().clone();
+        let slot = slot(Kind::SiteBoards, site.as_str());
+        let (definition, _) = program.get(slot.shelf, &slot.name)?;
+        let boards: SiteBoards = serde_json::from_str(&definition.text).ok()?;
+        Some(boards.pairing)
     }
 
     fn pairing(&self, site: &SiteName) -> Result<Id, Failure> {

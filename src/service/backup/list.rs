@@ -16,6 +16,7 @@ use crate::Failure;
 use crate::file::Total;
 use crate::front::site::OffSite;
 use crate::health::problem::JobFault;
+use crate::health::problem::SecretKind;
 use crate::program::StoredS3Key;
 
 /// A bucket with more pages than this is listed without its size.
@@ -177,7 +178,7 @@ impl Backups<'_> {
         let rows = all.filter_map(|key| {
             let in_use = record.keys.contains(&key.access_key);
             (in_use || key.bucket.as_ref() == Some(&record.bucket)).then(|| KeyRow {
-                exposed: exposure.has::<StoredS3Key>(&key.access_key),
+                exposed: exposure.has(SecretKind::S3Key, &key.access_key),
                 name: key.name.as_deref().map(Into::into),
                 access_key: key.access_key,
                 scope: key.scope,

@@ -55,6 +55,9 @@ pub trait SiteLinks: Send + Sync {
     /// Returns all sites, by name.
     fn paired(&self) -> Vec<PairedSite>;
 
+    /// Returns the last pairing that a site has used. A newer invitation may be waiting.
+    fn used_pairing(&self, site: &SiteName) -> Option<Id>;
+
     /// Returns the id of the pairing with a site, or an error that lists the known names.
     fn pairing(&self, site: &SiteName) -> Result<Id, Failure>;
 

@@ -69,7 +69,7 @@ pub enum AlertKind {
     KeyRefused,
     /// Unauthenticated clients try to read keys that are not published.
     ReadsRefused,
-    /// An S3 key or a target is older than a revocation.
+    /// A secret is older than a revocation.
     SecretExposed,
 }
 
@@ -130,6 +130,8 @@ pub enum Action {
     ReplaceToken,
     ReplaceKeys,
     ReplaceTarget,
+    /// Replace secrets of another kind, which the alert's data names.
+    ReplaceSecrets,
     ShowAccess,
     ShowAutomations,
     ShowSettings,

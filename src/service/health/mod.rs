@@ -221,6 +221,7 @@ impl<'a> Health<'a> {
         }
         service.program_alerts().add_s3_keys(&mut report);
         self.add_guests(&mut report);
+        service.secrets().add_problems(&mut report);
         service.backups().add_problems(&mut report);
         service.notifier().add_problems(&mut report);
         service.histories().add_problems(&mut report);

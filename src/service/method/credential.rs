@@ -46,9 +46,10 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[
             Param::optional("access_key", "that of an S3 key"),
             Param::optional("target", "the name of a notification target, instead"),
+            Param::optional("secret", "any secret as get_credentials names it, instead"),
         ]),
         result: "{kept}",
-        doc: "Stops reporting an S3 key or a target that is older than a revocation.",
+        doc: "Stops reporting a secret that is older than a revocation.",
         run: Run::BY_NAME,
     },
     Method {
@@ -109,8 +110,8 @@ pub(super) const METHODS: &[Method] = &[
         ProgramMethod::GetCredentials,
         &[],
         "{tokens: [{name, scope, expires, valid, prefix?, bucket?}], hooks: [{name, key?, \
-         prefix?, method?, count?, uses, last_used_ago_s}]}",
-        "Lists tokens and webhooks without their secrets, and each webhook's use on this board.",
+         prefix?, method?, count?, uses, last_used_ago_s}], exposed: [{secret, kind, name}]}",
+        "Lists tokens, webhooks with their use on this board, and all that a revocation exposed.",
     ),
     method(
         "make_s3_key",

@@ -13,16 +13,16 @@ const PERIOD_S_MAX: u64 = 10;
 
 /// A URL that receives notifications. The fields are in their stored order.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Target {
+pub(crate) struct Target {
     /// A problem is sent once it has lasted this long.
     pub(super) after_s: u64,
     /// The fingerprint of a certificate that no authority has signed.
     pub(super) certificate: Option<String>,
     /// Names the outbox, so that a new target inherits nothing from one with the same name.
-    pub(super) id: String,
-    pub(super) name: String,
+    pub(crate) id: String,
+    pub(crate) name: String,
     pub(super) service: Format,
-    pub(super) url: String,
+    pub(crate) url: String,
 }
 
 impl Setting for Target {

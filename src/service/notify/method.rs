@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use roundel_base::program::{Definition, Slot};
 use roundel_script::BoxFuture;
 use roundel_security::hex;
 use roundel_wire::device::url::Url;
@@ -14,9 +15,11 @@ use super::definition::{Expectation, TARGETS_MAX, Target};
 use super::format::{Event, Format};
 use crate::Failure;
 use crate::context::CallContext;
+use crate::health::problem::SecretKind;
 use crate::method::{Args, NotifyMethod, Outcome};
 use crate::program::device::{Post, canonical_fingerprint};
 use crate::program::{definition_name, to_json};
+use crate::setting::Setting;
 
 const URL_BYTES_MAX: usize = 2_048;
 const AFTER_S_DEFAULT: u64 = 120;
@@ -135,7 +138,7 @@ impl<'a> Notifier<'a> {
             json!({"name": it.name, "service": it.service, "after_s": it.after_s,
                 "host": Url::parse(&it.url).ok().map(|it| it.authority()),
                 "delivered_ms": outbox.delivered_ms, "error": outbox.error,
-                "exposed": exposure.has::<Target>(&it.name)})
+                "exposed": exposure.has(SecretKind::Target, &it.name)})
         });
         let buckets = definitions.expectations.iter().map(|it| {
             json!({"bucket": it.bucket, "every_s": it.every_s,
@@ -196,17 +199,13 @@ impl<'a> Notifier<'a> {
         Ok(json!({"bucket": name}))
     }
 
-    /// Stores a target again, so that it is no longer older than a revocation.
-    pub(crate) async fn keep_target(&self, name: &str, call: &CallContext) -> Result<(), Failure> {
-        let target = self.find_by_name(name)?;
-        self.service.settings().set(name, &target, call).await
+    /// Parses a definition, if it is that of a target.
+    pub(crate) fn target_in(&self, slot: &Slot, definition: &Definition) -> Option<Target> {
+        Target::read(slot, definition)
     }
 
     fn find(&self, args: &Args<'_>) -> Result<Target, Failure> {
-        self.find_by_name(&args.text_required("name")?)
-    }
-
-    fn find_by_name(&self, name: &str) -> Result<Target, Failure> {
+        let name = args.text_required("name")?;
         let target = self
             .definitions()
             .targets

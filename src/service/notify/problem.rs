@@ -10,7 +10,7 @@ use roundel_base::time::WallTime;
 use roundel_proto::schedule::zone;
 
 use super::Notifier;
-use super::definition::{TARGETS_MAX, Target};
+use super::definition::TARGETS_MAX;
 use super::format::Format;
 use crate::health::problem::{Access, Backup, Table};
 use crate::health::{Board, OUTAGE, Reader, Report, Wording};
@@ -86,7 +86,7 @@ fn one_line(text: &str) -> String {
 }
 
 impl Notifier<'_> {
-    /// Adds the overdue backups, and the targets that fail or are exposed.
+    /// Adds the overdue backups, and the targets that fail.
     pub(crate) fn add_problems(&self, report: &mut Report) {
         let (definitions, ledger) = (self.definitions(), self.ledger());
         for name in definitions.expectations.into_iter().map(|it| it.bucket) {
@@ -108,17 +108,7 @@ impl Notifier<'_> {
             definitions.targets.len(),
             TARGETS_MAX,
         ));
-        let exposure = self
-            .service
-            .secrets()
-            .exposure_after(report.status.revoked_count);
         for target in definitions.targets {
-            if exposure.has::<Target>(&target.name) {
-                report.add(Access::TargetExposed {
-                    name: target.name.clone(),
-                    id: target.id.clone(),
-                });
-            }
             let failures = ledger.outboxes.get(&target.id).map_or(0, |it| it.failures);
             // The receiver of a heartbeat raises that alarm itself.
             if failures >= FAILURES_MAX && target.service != Format::Heartbeat {

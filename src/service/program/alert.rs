@@ -56,15 +56,11 @@ impl ProgramAlerts<'_> {
         report.add_all(self.limits().into_iter().flatten());
     }
 
-    /// Adds the S3 keys that are refused, or older than a revocation.
+    /// Adds the S3 keys that are refused.
     pub(crate) fn add_s3_keys(&self, report: &mut Report) {
-        let exposure = self.0.secrets().exposure_after(report.status.revoked_count);
-        let (health, mut names) = (self.0.health(), Vec::new());
+        let health = self.0.health();
         for key in self.0.settings().list::<StoredS3Key>() {
             let name = key.name.as_deref().unwrap_or(&key.access_key).to_owned();
-            if exposure.has::<StoredS3Key>(&key.access_key) {
-                names.push(name.clone());
-            }
             if !health.is_key_tried(&key.access_key) {
                 report.undecided.push(Access::refusal_key(&key.access_key));
             } else if let Some(refusal) = health.key_refusal(&key.access_key) {
@@ -76,8 +72,6 @@ impl ProgramAlerts<'_> {
                 });
             }
         }
-        names.sort();
-        report.add_all((!names.is_empty()).then_some(Access::KeysExposed { names }));
     }
 
     fn tokens(&self) -> Vec<Named> {

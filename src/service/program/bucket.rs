@@ -17,7 +17,7 @@ use super::catalog::{PublicBucket, S3Key, StoredS3Key};
 use super::define;
 use super::method::to_json;
 use crate::context::CallContext;
-use crate::health::problem::Refusal;
+use crate::health::problem::{Refusal, SecretKind};
 use crate::method::{Args, Outcome};
 use crate::{Failure, Service};
 
@@ -241,7 +241,7 @@ impl Service {
                 .copied();
             json!({"access_key": key.access_key, "name": key.name, "scope": key.scope,
                 "bucket": key.bucket, "time_ms": key.time_ms,
-                "exposed": exposure.has::<StoredS3Key>(&key.access_key),
+                "exposed": exposure.has(SecretKind::S3Key, &key.access_key),
                 "refused": self.health().key_refusal(&key.access_key),
                 "last_used_ago_s": used.map(|it| self.now().time.since(it).as_secs())})
         });

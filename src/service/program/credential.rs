@@ -146,7 +146,8 @@ impl Service {
     }
 
     /// Implements `get_credentials`.
-    pub(super) fn get_credentials(&self) -> Outcome {
+    pub(super) async fn get_credentials(&self) -> Outcome {
+        let exposed = self.secrets().exposure().await.to_json();
         let (program, keys) = (self.env().program.borrow().clone(), self.keys());
         let now_s = self.now().wall.0 / 1_000;
         let tokens = program.definitions().filter_map(|(slot, definition, _)| {
@@ -164,7 +165,7 @@ impl Service {
             Some(row)
         });
         let tokens: Vec<Value> = tokens.collect();
-        to_json(&json!({"tokens": tokens, "hooks": self.list_hooks()}))
+        to_json(&json!({"tokens": tokens, "hooks": self.list_hooks(), "exposed": exposed}))
     }
 
     /// Implements `export_key`.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use roundel_base::access::{Access, Caller, Scope};
-use roundel_base::call::{Call, CallError, Reply};
+use roundel_base::call::{CallError, Reply};
 use roundel_base::limit;
 use roundel_base::program::{Author, Authority, Definition, Kind, Namespace, Program, Slot};
 use roundel_base::sync::lock;
@@ -113,7 +113,7 @@ impl Service {
                 ProgramMethod::GetDelays => to_json(&self.get_delays(context).await?),
                 ProgramMethod::CreateToken => self.create_token(args, context).await,
                 ProgramMethod::CreateHook => self.create_hook(args, context).await,
-                ProgramMethod::GetCredentials => self.get_credentials(),
+                ProgramMethod::GetCredentials => self.get_credentials().await,
                 ProgramMethod::EndShares => self.end_shares(context).await,
                 ProgramMethod::ExportKey => self.export_key(),
                 ProgramMethod::SetLabel => self.set_label(args, context).await,
@@ -306,7 +306,7 @@ impl Service {
                 _ => {}
             }
         }
-        let Reply::Done = self.board.call(Call::Define(changes)).await? else {
+        let Reply::Done = self.secrets().define(changes).await? else {
             return Err(
                 CallError::Internal("the board returned an unexpected result".into()).into(),
             );

@@ -12,7 +12,7 @@
 //! evaluates `cond` and the parameters of routes. `unresolved` finds references to undefined names.
 //! `dry_run` simulates a built-in method. `credential`, `hook` and `label` keep tokens, webhooks
 //! and the labels of boards in the program too, and `bucket` keeps S3 keys and public marks.
-//! `exposure` finds the secrets that are older than a revocation.
+//! `secret` lists the secrets, and `exposure` finds those that are older than a revocation.
 
 mod alert;
 mod alias;
@@ -41,6 +41,7 @@ mod route;
 mod run;
 mod running;
 mod schedule;
+mod secret;
 mod settle;
 mod show;
 mod turn;

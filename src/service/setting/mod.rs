@@ -32,6 +32,7 @@ impl Table {
     const PROXY_TRUST: Table = Table(Kind::Token, "token//proxy-trust");
     const SEPARATE_RINGS: Table = Table(Kind::Token, "token//separate-rings");
     pub(crate) const EXPOSED: Table = Table(Kind::Token, "token//exposed");
+    pub(crate) const EXPOSED_VALUES: Table = Table(Kind::Token, "token//exposed-values");
     pub(crate) const BACKUPS: Table = Table(Kind::Token, "token//backup/");
     pub(crate) const BACKUP_DECISIONS: Table = Table(Kind::Token, "token//backup-decision/");
     pub(crate) const PUBLISHED: Table = Table(Kind::Token, "token//published/");
@@ -63,12 +64,6 @@ pub(crate) trait Setting: Serialize + DeserializeOwned + Sync {
                 .get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?
                 .1,
         )
-    }
-
-    /// Returns the id of the cluster key under which a setting was stored, if it exists.
-    fn author_key(program: &Program, name: &str) -> Option<[u8; 8]> {
-        let (definition, _) = program.get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?;
-        Some(definition.author.key)
     }
 
     /// Parses a definition, if its slot is one of this setting.
@@ -192,7 +187,7 @@ impl Settings<'_> {
     ) -> Result<bool, CallError> {
         let existed = self.has::<T>(name);
         if let Some(slot) = T::TABLE.slot(name).filter(|_| !is_dry) {
-            self.0.board.call(Call::Define(vec![(slot, None)])).await?;
+            self.0.secrets().define(vec![(slot, None)]).await?;
         }
         Ok(existed)
     }

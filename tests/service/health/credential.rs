@@ -33,7 +33,7 @@ pub(super) async fn send(board: Board, line: &str, key: &Value, is_secure: bool)
 }
 
 /// Asserts the codes of the problems of credentials on every board.
-async fn assert_codes(codes: &[&str]) {
+pub(super) async fn assert_codes(codes: &[&str]) {
     sleep(SECOND * 20).await;
     for board in boards(0) {
         let health = read(board).await;

@@ -21,6 +21,15 @@ pub(super) fn board(name: &str) -> Board {
     Board::new(Id::of(name.as_bytes()), Some(name))
 }
 
+fn exposed(kind: SecretKind, names: &[&str]) -> Access {
+    let secrets = names.iter().map(|name| ExposedSecret {
+        outbox: (kind == SecretKind::Target).then(|| "2c3d".into()),
+        ..ExposedSecret::new(kind, name)
+    });
+    let secrets = secrets.collect();
+    Access::Exposed { kind, secrets }
+}
+
 fn all<T: Into<Problem>>(problems: impl IntoIterator<Item = T>) -> Vec<Problem> {
     problems.into_iter().map(Into::into).collect()
 }
@@ -176,8 +185,13 @@ fn software() -> Vec<Problem> {
             has_expired: false },
         refused(Refusal::PrivateRing), refused(Refusal::PlainPassword),
         refused(Refusal::WrongClock),
-        Access::KeysExposed { names: vec!["laptop-48213".into(), "rclone".into()] },
-        Access::TargetExposed { name: "ntfy".into(), id: "2c3d".into() },
+        exposed(SecretKind::Password, &[""]),
+        exposed(SecretKind::S3Key, &["laptop-48213", "rclone"]),
+        exposed(SecretKind::Target, &["ntfy"]),
+        exposed(SecretKind::Hook, &["doorbell", "shed"]),
+        exposed(SecretKind::Device, &["heating"]),
+        exposed(SecretKind::Site, &["aunt"]),
+        exposed(SecretKind::Certificate, &[""]),
         Access::TargetFails { name: "ntfy".into(), id: "2c3d".into(), failures: 5 },
         Access::NearLimit { table: Table::S3Keys, used: 103, max: 128 },
     ];

@@ -6,6 +6,7 @@ mod cable;
 mod catalogue;
 mod credential;
 mod example;
+mod exposure;
 mod outsider;
 mod table;
 

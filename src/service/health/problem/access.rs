@@ -2,11 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use roundel_base::text::counted;
-
+use super::{ExposedSecret, SecretKind};
 use crate::health::alert::{Action, Alert, AlertKind as K, Subject};
 use crate::health::board::Reader;
-use crate::health::wording::{Wording, sentences, some_of};
+use crate::health::wording::{Wording, sentences};
 
 #[derive(Clone, Debug)]
 pub enum Access {
@@ -26,10 +25,11 @@ pub enum Access {
         bucket: Option<String>,
         refusal: Refusal,
     },
-    /// These S3 keys are older than a revocation.
-    KeysExposed { names: Vec<String> },
-    /// The same for a notification target.
-    TargetExposed { name: String, id: String },
+    /// These secrets of one kind are older than a revocation.
+    Exposed {
+        kind: SecretKind,
+        secrets: Vec<ExposedSecret>,
+    },
     /// The imported certificate ends on this date.
     Certificate { date: String, has_expired: bool },
     /// The deliveries to a target have failed this often in a row.
@@ -166,7 +166,7 @@ impl Access {
                         "Run `roundel login` there.",
                     ),
                     false => (
-                        "Create a token with a new name under Access, and enter it in the program.",
+                        "Choose Replace under Access, and enter the new token in the program.",
                         "",
                     ),
                 };
@@ -210,38 +210,7 @@ impl Access {
                     .about(Subject::Setting(name.clone()))
                     .with(Action::ShowAccess)
             }
-            Access::KeysExposed { names } => {
-                let listed = some_of(names.iter().cloned(), names.len());
-                let wording = Wording::new(
-                    format!(
-                        "Whoever has the revoked board or cluster key can still use {}",
-                        counted(names.len(), "S3 key")
-                    ),
-                    "Replace each key that is marked under Access, or keep it if nothing was \
-                     stolen.",
-                    format!(
-                        "That concerns {listed}. For a computer, choose Replace the key under \
-                         Backups. For another program, create a key, enter it there, and revoke \
-                         the old one. `roundel key s3 --list` marks them too."
-                    ),
-                );
-                Alert::new("keys_exposed", K::SecretExposed, "exposed keys", wording)
-                    .about(Subject::Setting(listed))
-                    .with(Action::ReplaceKeys)
-            }
-            Access::TargetExposed { name, id } => {
-                let wording = Wording::new(
-                    format!("Whoever has the revoked board or cluster key can still notify {name}"),
-                    "Add a new URL under Settings and remove this one, or keep it if nothing was \
-                     stolen.",
-                    "A revoked board that is switched on elsewhere may send false alarms to it. \
-                     In ntfy, also unsubscribe from the old topic.",
-                );
-                let key = format!("exposed target {id}");
-                Alert::new("target_exposed", K::SecretExposed, key, wording)
-                    .about(Subject::Setting(name.clone()))
-                    .with(Action::ReplaceTarget)
-            }
+            Access::Exposed { kind, secrets } => kind.describe(secrets),
             Access::Certificate { date, has_expired } => {
                 let verb = if *has_expired { "expired" } else { "expires" };
                 let wording = Wording::new(

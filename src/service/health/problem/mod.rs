@@ -14,6 +14,7 @@ mod outage;
 mod release;
 mod room;
 mod script;
+mod secret;
 mod strong;
 mod system;
 
@@ -30,6 +31,7 @@ pub(super) use room::{FULL_KEY, LOW_KEY, SECOND_KEY, THIRD_KEY};
 pub use room::{Fullness, Lack, Room, Shortage, Trash};
 pub(crate) use room::{NOTICE, describe_kept};
 pub use script::Script;
+pub use secret::{ExposedSecret, SecretKind};
 pub use strong::Strong;
 pub use system::{Relayed, System};
 

@@ -11,7 +11,7 @@ use crate::program::define::HIDDEN;
 /// The parts of a URL. `path` keeps its slash, and `query` its `?` or `#`.
 pub(super) struct Parts<'a> {
     scheme: &'a str,
-    authority: &'a str,
+    pub(super) authority: &'a str,
     pub(super) path: &'a str,
     pub(super) query: &'a str,
 }

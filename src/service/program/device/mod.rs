@@ -30,6 +30,7 @@ use crate::{Failure, Service};
 pub(super) use call::is_device_call;
 pub use call::{Action, DeviceCall, Exchange};
 pub use credential::fingerprint;
+pub(super) use secret::url_secrets;
 
 /// The time limit of a run that a caller waits for, including its waits for devices. It is longer
 /// than one device request, so that the script can catch a timeout, and shorter than the timeout of

@@ -1,4 +1,4 @@
-//! Hides a device's secrets from the scripts that use it.
+//! Finds a device's secrets, and hides them from the scripts that use it.
 //!
 //! Requests that ask a server to reflect or forward them are refused. A server may still quote a
 //! request, in a redirect or an error page, so the secrets are also replaced in every response.
@@ -10,7 +10,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::Exchange;
 use super::credential::is_public_header;
-use super::mask::Parts;
+use super::mask::{self, Parts};
 use crate::Failure;
 use crate::method::Outcome;
 use crate::program::Device;
@@ -78,6 +78,48 @@ pub(super) fn secret_headers(device: &Device) -> impl Iterator<Item = &str> {
     headers.filter_map(|(name, value)| (!is_public_header(name)).then_some(value.as_str()))
 }
 
+impl Device {
+    /// Returns the values that give access to the device. A thief needs none for one that has none.
+    pub(in crate::program) fn secrets(&self) -> Vec<String> {
+        let headers = self.headers.iter().filter(|(name, value)| {
+            !is_public_header(name) && (is_secret_name(name) || is_token(value))
+        });
+        let values = headers.map(|(_, value)| value).chain(&self.password);
+        let values = values.cloned().collect();
+        match self.url.as_deref().filter(|url| mask::url(url) != *url) {
+            Some(url) => url_secrets(url, values),
+            None => values,
+        }
+    }
+}
+
+/// Adds the secrets in a URL to those that are sent with it. The address itself is one if it looks
+/// generated, or if nothing else protects it. Other spellings of it give the same value.
+pub(in crate::program) fn url_secrets(url: &str, mut all: Vec<String>) -> Vec<String> {
+    let url = Parts::of(url);
+    let (login, host) = url
+        .authority
+        .rsplit_once('@')
+        .unwrap_or(("", url.authority));
+    all.extend((!login.is_empty()).then(|| login.to_owned()));
+    for pair in url.query.split(['?', '&', '#']) {
+        let (name, value) = pair.split_once('=').unwrap_or_default();
+        all.extend(is_secret_name(name).then(|| value.to_owned()));
+    }
+    let path = url.path.trim_end_matches('/');
+    if all.is_empty() || is_token(path) {
+        // A query beside a secret path holds options, such as a priority.
+        let query = if is_token(path) { "" } else { url.query };
+        all.push([host, path, query].concat().to_ascii_lowercase());
+    }
+    all
+}
+
+fn is_secret_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    SECRET_NAMES.iter().any(|it| name.contains(it))
+}
+
 /// Returns the forms in which a response could quote a device's credentials.
 fn credentials(device: &Device) -> Vec<String> {
     let mut all = Vec::new();
@@ -114,9 +156,7 @@ impl Secrets {
         for pair in url.query.split(['?', '&', '#']) {
             all.push(pair);
             let (name, value) = pair.split_once('=').unwrap_or_default();
-            let name = name.to_ascii_lowercase();
-            let is_named = SECRET_NAMES.iter().any(|it| name.contains(it));
-            all.extend((is_named || is_token(value)).then_some(value));
+            all.extend((is_secret_name(name) || is_token(value)).then_some(value));
         }
         let all = all
             .into_iter()
@@ -212,6 +252,24 @@ mod tests {
         let device = r#"{"name": "d", "url": "http://hub/bot12:aB3dE5fG/?token=a%2Bb/c&city=Bonn",
             "headers": {"Authorization": "Bearer se/same", "Accept": "text/plain"}}"#;
         Secrets::of(&serde_json::from_str(device).unwrap())
+    }
+
+    #[test]
+    fn url_shares_a_secret_with_its_other_spellings_and_not_with_its_replacement() {
+        let cases = "
+            same https://ntfy.sh/topic http://NTFY.sh/topic/
+            same https://ntfy.sh/roundel-k3j4h5g6 https://ntfy.sh/roundel-k3j4h5g6?priority=5
+            same https://gotify/message?token=a https://gotify.home/message?priority=5&token=a
+            new https://ntfy.sh/topic https://ntfy.sh/other
+            new https://me:a@ntfy.sh/topic https://me:b@ntfy.sh/topic
+            new https://gotify/message?token=a https://gotify/message?token=b
+            new http://t/b1:aB3dE5fG/s?to=12345678 http://t/b1:hJ7kL9mN/s?to=12345678";
+        for case in cases.trim().lines() {
+            let words = Vec::from_iter(case.split_whitespace());
+            let [old, new] = [1, 2].map(|it| url_secrets(words[it], Vec::new()));
+            let is_shared = old.iter().any(|it| new.contains(it));
+            assert_eq!(is_shared, words[0] == "same", "{case}");
+        }
     }
 
     #[test]
