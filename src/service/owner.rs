@@ -63,6 +63,16 @@ pub enum OwnerRequest {
     },
 }
 
+impl OwnerRequest {
+    fn new_password(&self) -> Option<&String> {
+        match self {
+            OwnerRequest::Claim { password, .. } => Some(password),
+            OwnerRequest::Change { new_password, .. } => Some(new_password),
+            OwnerRequest::LogIn { .. } => None,
+        }
+    }
+}
+
 /// The reason why an owner request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum OwnerError {
@@ -322,7 +332,11 @@ impl Service {
             true => Ipv4Addr::UNSPECIFIED.into(),
             false => request.from.ip(),
         };
+        let (old_hash, new_password) = (owner.hash(), ask.new_password().cloned());
         let token = owner.ask(source, ask).await.or_else(refused)?;
+        if let Some(password) = new_password {
+            self.secrets().note_new_password(old_hash, &password).await;
+        }
         if !was_claimed {
             self.ownership().on_first_password().await;
             self.failover().on_first_claim().await;
