@@ -74,7 +74,7 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     };
     let mut result: Value = client.call_as(method, &params).await?;
     if args.list {
-        return list(&result["hooks"], args.client.json, out);
+        return list(&result, args.client.json, out);
     }
     // Webhooks work without TLS, also in a private ring.
     let url = match result["path"].as_str() {
@@ -110,7 +110,8 @@ fn definition(name: &str, args: &Args) -> Value {
     params
 }
 
-fn list(hooks: &Value, json: bool, out: &mut Out) -> Result<(), Failure> {
+fn list(all: &Value, json: bool, out: &mut Out) -> Result<(), Failure> {
+    let hooks = &all["hooks"];
     if json {
         return Ok(writeln!(out, "{}", json!({"hooks": hooks}))?);
     }
@@ -126,5 +127,15 @@ fn list(hooks: &Value, json: bool, out: &mut Out) -> Result<(), Failure> {
         note("there are no webhooks; see `roundel key hook --help`");
         return Ok(());
     }
-    Ok(write!(out, "{}", table(&rows, out.paint))?)
+    write!(out, "{}", table(&rows, out.paint))?;
+    let exposed = all["exposed"].as_array().into_iter().flatten();
+    for hook in exposed.filter(|it| it["kind"] == "hook") {
+        let name = escaped(hook["name"].as_str().unwrap_or_default());
+        let keep = format!("roundel key exposed --keep hook/{name}");
+        writeln!(
+            out,
+            "{name} is older than a revocation; replace it, or run `{keep}`"
+        )?;
+    }
+    Ok(())
 }

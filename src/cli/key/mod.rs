@@ -6,6 +6,7 @@ use super::failure::Failure;
 use super::output::out::Out;
 
 mod exclusion;
+mod exposure;
 pub mod file;
 mod hook;
 pub mod join_code;
@@ -39,6 +40,8 @@ enum Verb {
     Rotate(ring::RotateArgs),
     /// Shut out a present or former board, and replace the cluster key so that it cannot rejoin.
     Revoke(ring::BoardArgs),
+    /// List the secrets that a revoked board has and that still work, or keep them.
+    Exposed(exposure::Args),
     /// Give a revoked board a new id and make it a new ring, or let it ask to join again.
     Reset(exclusion::ResetArgs),
     /// Admit boards that do not have the cluster key.
@@ -76,6 +79,7 @@ impl Args {
             Verb::Token(args) => args.client.json,
             Verb::Show(args) | Verb::Confirm(args) => args.client.json,
             Verb::Rotate(args) => args.client.json,
+            Verb::Exposed(args) => args.client.json,
             Verb::Reset(args) => args.client.json,
             Verb::Revoke(args) => args.client.json,
             Verb::Accept(args) => args.client.json,
@@ -110,6 +114,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::Hook(args) => return hook::run(args, out).await,
         Verb::Token(args) if args.is_named() => return token::run_named(args, out).await,
         Verb::Token(args) => return token::run(args, out),
+        Verb::Exposed(args) => return exposure::run(args, out).await,
         Verb::Reset(args) => return exclusion::reset(args, out).await,
         Verb::Join(args) => return other_ring::join(args, out).await,
         Verb::Apart(args) => return other_ring::keep_apart(args, out).await,
