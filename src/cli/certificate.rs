@@ -88,14 +88,6 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
     Ok(writeln!(out, "Fingerprint  {fingerprint}")?)
 }
 
-/// Returns the advice for an owner who revokes a board, if the ring has an imported certificate.
-pub(crate) async fn revocation_advice(board: &mut Client) -> Option<String> {
-    call(board, "_get_certificate", json!({})).await.ok()?;
-    let advice = "the revoked board has the key of the imported certificate. Have its issuer \
-                  revoke it, and import a new one with a new key";
-    Some(advice.to_owned())
-}
-
 fn read(path: &Path) -> Result<String, Failure> {
     let failure = |cause: &str, next: &str| {
         let what = format!("cannot read {}: {cause}", escaped(&path.to_string_lossy()));

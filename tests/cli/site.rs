@@ -106,18 +106,3 @@ fn restore_waits_for_a_link_and_fails_with_the_problem_of_the_copy() {
     let printed = text(&output.stderr);
     assert!(printed.contains("cannot finish: no room"), "{printed}");
 }
-
-#[test]
-fn revoking_a_board_advises_to_pair_the_sites_again() {
-    for has_sites in [true, false] {
-        let fake = FakeBoard::new(move |method, _| match method {
-            "get_cluster_state" => result(cluster_state()),
-            "_get_sites" if has_sites => with_site(json!({"name": "aunt"})),
-            "_get_sites" => error(-32_601, Value::Null),
-            _ => result(json!({})),
-        });
-        let output = run(&fake, &format!("key revoke {}", "d".repeat(64)));
-        assert_eq!(code(&output), 0, "{output:?}");
-        assert_eq!(text(&output.stderr).contains("sites (aunt)"), has_sites);
-    }
-}

@@ -63,6 +63,56 @@ fn replaced_key_and_its_tokens_only_read_and_write_until_their_day_is_ended() {
 }
 
 #[test]
+fn password_and_certificate_are_reported_until_they_have_another_value() {
+    run(r#"
+        roundel key confirm
+        post() { curl -fs -b jar -c jar --json "$2" $ROUNDEL_NODE/presentation/$1; }
+        change() { post password '{"password":"password '$1'","new_password":"password '$2'"}'; }
+        claim() {
+            code=$(roundel key owner-code | grep -Eo '[0-9A-Z]{4}-[0-9A-Z]{4}')
+            post claim '{"code":"'$code'","password":"password '$1'"}'
+        }
+        import() {
+            test -f $1 || openssl ecparam -genkey -name prime256v1 -noout -out $1
+            openssl req -x509 -key $1 -subj /CN=a -addext subjectAltName=DNS:a.example -out pem
+            roundel certificate import pem $1
+        }
+        exposed() { test "$(roundel key exposed | awk 'NR > 1 { print $1 }' | xargs)" = "$*"; }
+        claim a; import old.key; roundel key hook bell --put bell; exposed
+
+        roundel key revoke $(printf %064d 1) 2>&1 | grep 'roundel key exposed'
+        change a a; import old.key; exposed password hook/bell certificate
+        roundel status >status || true
+        for text in 'guess your' '1 webhook' 'imported certificate'; do
+            tr -s ' \n' ' ' <status | grep "$text"
+        done
+        roundel key hook --list | grep 'bell is older than a revocation'
+        roundel key exposed --keep hook/other 2>&1 | grep 'no such secret'
+        roundel key exposed --keep hook/bell; change a b; import new.key; exposed
+        roundel status | grep 'Problems *none'
+        claim a; import old.key; exposed password certificate
+        roundel key exposed --keep password certificate; exposed
+
+        roundel key rotate; exposed
+        roundel key rotate --now; exposed password hook/bell certificate
+        change a c; roundel certificate remove; roundel key hook bell --remove; exposed"#);
+}
+
+#[test]
+fn only_a_read_token_that_names_buckets_reads_private_files() {
+    run(r#"
+        roundel key confirm; roundel put lamp 1
+        token() { roundel key token --scope read --name "$@"; }
+        try() { code -H "Authorization: Bearer $token" -X $1 $ROUNDEL_NODE/$2; }
+        token=$(token plain)
+        test "$(try GET kv/lamp) $(try GET files/box/a)" = '200 401'
+        token=$(token all --bucket '*' --prefix '')
+        test "$(try GET kv/lamp) $(try GET files/box/a)" = '200 200'
+        for path in kv/lamp files/box/a; do try DELETE $path | grep '40[13]'; done
+        roundel ls ring: --token $token | grep box"#);
+}
+
+#[test]
 fn login_probe_replaces_no_file() {
     run(r#"
         head -c 2M /dev/zero >new; : >empty

@@ -16,7 +16,6 @@ use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::nodes;
 use crate::output::out::{Out, escaped, format_ms, note};
-use crate::site;
 use roundel_base::text::counted;
 use roundel_runtime::tls::Pin;
 
@@ -156,10 +155,8 @@ impl KeyRequest<'_> {
             advice.extend(warning_of_older(board).await);
         } else if let KeyRequest::Revoke(_) = self {
             let text = "if the revoked board is still on your network, switch it off. After a \
-                        theft, also replace the S3 keys and the web page's password";
+                        theft, replace the secrets that `roundel key exposed` lists";
             advice.push(text.into());
-            advice.extend(site::revocation_advice(board).await);
-            advice.extend(crate::certificate::revocation_advice(board).await);
         } else if let KeyRequest::Rotate(RotateArgs { now: false, .. }) = self {
             let text = "the old key and its tokens can read and write for a day; after a leak, end \
                         that with `roundel key rotate --now`";

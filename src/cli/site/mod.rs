@@ -104,21 +104,6 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     }
 }
 
-/// Returns the advice for an owner who revokes a board, or `None` if the ring has no sites or its
-/// release predates them.
-pub(crate) async fn revocation_advice(board: &mut Client) -> Option<String> {
-    let sites = sites(board).await.ok()?.sites;
-    let names: Vec<_> = sites.iter().map(|site| escaped(&site.name)).collect();
-    (!names.is_empty()).then(|| {
-        format!(
-            "this ring's sites ({}) may still accept the revoked board. Pair each again: `roundel \
-             site invite NAME` on one side, and `roundel site add INVITATION --name NAME` on the \
-             other. Each side gives its own name for the other site",
-            names.join(", ")
-        )
-    })
-}
-
 async fn sites(board: &mut Client) -> Result<Sites, Failure> {
     let sites = board.call_as(GET_SITES, &json!({})).await;
     sites.map_err(failure_of)
