@@ -190,6 +190,10 @@ fn replace_the_keys_after_a_leak(browser: &Browser, root: &Path) {
     browser.click("#key-replace");
     browser.save_form();
     browser.click("#notice-close");
+    browser.go("overview");
+    crate::access::press(browser, "guess your password", "Keep…");
+    crate::file::answer(browser, "Keep password?", "#sure-go");
+    browser.go("access");
     browser.wait_for_text("#s3-rows", "OLDER THAN A REVOCATION");
     browser.click("#s3-rows [aria-label^='Replace computer']");
     browser.wait_for_text("#computer-rows button.strong", "Replace the key");

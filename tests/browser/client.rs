@@ -121,7 +121,7 @@ fn set_up(browser: &Browser) {
     browser.wait("its end", "document.getElementById('setup').hidden");
 }
 
-/// Pastes the commands of each kind of credential, with the defaults of its form.
+/// Pastes the commands of each kind of credential, that may write.
 fn paste_every_command(browser: &Browser) {
     let home = tempfile::tempdir().unwrap();
     let key = browser.run("return window.saved");
@@ -135,12 +135,11 @@ fn paste_every_command(browser: &Browser) {
         assert!(is_done, "{printed}");
     };
     let copy = "roundel status | grep Verified; roundel cp cluster.key ring:files/";
-    for (reach, then) in [("", copy), ("prefix", "roundel status"), ("bucket", copy)] {
+    for (reach, then) in [("all", copy), ("keys", "roundel status"), ("bucket", copy)] {
         browser.click("#token-new");
         browser.fill("#field-name", &format!("pasted{reach}"));
-        if !reach.is_empty() {
-            browser.click(&format!("#field-reach [value={reach}]"));
-        }
+        browser.click("#field-scope [value=write]");
+        browser.click(&format!("#field-reach [value={reach}]"));
         if reach == "bucket" {
             browser.fill("#field-bucket", "files");
         }
@@ -148,6 +147,8 @@ fn paste_every_command(browser: &Browser) {
     }
     browser.click("#s3-new");
     browser.fill("#field-name", "pasted");
+    browser.click("#field-scope [value=write]");
+    browser.click("#field-reach [value=all]");
     paste(&create(browser, "s3-key"), "");
     let log_in = format!(
         "roundel logout; typed() {{ echo \"$1\" | \
@@ -210,6 +211,8 @@ fn fresh_card_gets_token_webhook_and_trigger_from_page_alone() {
         browser.click("#token-new");
         browser.fill("#field-name", "Zoë's laptop");
         browser.wait_for_text("#form", "It will be called Zoes-laptop.");
+        browser.click("#field-scope [value=write]");
+        browser.click("#field-reach [value=all]");
         let token = create(&browser, "token");
         let (_, printed) = shell(&token[1]);
         assert!(printed.starts_with("stored lamp"), "{printed}");

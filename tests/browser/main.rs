@@ -5,6 +5,7 @@
 //! `target/browser`. Needs root, iproute2, chromium, chromium-headless-shell and chromium-driver,
 //! and fails if any is missing.
 
+mod access;
 mod backup;
 mod bucket;
 mod canned;

@@ -10,25 +10,36 @@ import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
+import * as revocation from './revocation.js';
 import * as router from './router.js';
 import * as run from './run.js';
 
+/**
+ * @typedef {{name: string, scope: string, expires: ?number, valid: boolean, replaced?: boolean, prefix?: ?string, bucket?: ?string}} Token
+ * @typedef {{name: string, key?: string, prefix?: string, count?: string, method?: string}} Hook
+ * @typedef {{access_key: string, name: ?string, scope: string, bucket: ?string, exposed?: boolean, refused?: ?string}} S3Key
+ */
+
 const REFRESH_MS = 3000;
+const EXPOSED = 'OLDER THAN A REVOCATION';
 /** @type {import('./dialog.js').Field} */
 const NAME = { name: 'name', label: 'Name', spelling: 'name', hint: 'Who or what will use it.' };
-const SCOPES = [['write', 'Read and write'], ['read', 'Read only'], ['admin', 'Everything, like the owner']];
+/** A form preselects the first of each list, so that is the narrowest. */
+const SCOPES = [['read', 'Read only'], ['write', 'Read and write'], ['admin', 'Everything, like the owner']];
 const PROGRAMS = [['restic', 'restic, or another S3 program'], ['rclone', 'rclone']];
-const REACHES = [['all', 'A computer: all keys, files and scripts'], ['prefix', 'A sensor: keys with a prefix, and no files'], ['bucket', 'An app: one bucket']];
+const REACHES = [['prefix', 'A sensor: keys with a prefix, and no files'], ['bucket', 'An app: the files of one bucket'], ['keys', 'All keys, and no files'], ['all', 'A computer: all keys and files']];
+const EFFECTS = [['key', 'Writes one key'], ['prefix', 'Writes keys with a prefix'], ['count', 'Adds to a counter'], ['method', 'Runs a script']];
+const EXPIRIES = [['1', 'After a day'], ['30', 'After 30 days'], ['365', 'After a year'], ['0', 'Never']];
 /** This board's address and id. A name such as roundel.local may lead to another board next time. */
 let address = location.host;
 let id = '';
 
 export function start() {
-  byId('token-new').onclick = newToken;
+  byId('token-new').onclick = () => newToken();
   byId('s3-new').onclick = () => newS3Key('');
   byId('share-end').onclick = () => ask('End all share links?', ['Every link that exists now stops working. You can make new ones.'],
     'End all', () => call('_end_shares', {}));
-  byId('hook-new').onclick = newHook;
+  byId('hook-new').onclick = () => newHook();
   byId('key-download').onclick = () => ask('Download the cluster key?', [
     'Whoever has this file can administer the ring and add boards to it. Keep it with your backups.',
   ], 'Download', async () => download('cluster.key', new Blob([(await call('_export_key')).key])));
@@ -55,17 +66,11 @@ export async function load() {
   retention.load();
   try {
     const answers = await run.callEach('_get_credentials', {});
-    const { tokens, hooks } = (answers.find((it) => it.dest === id) ?? answers[0]).result;
+    const { tokens, hooks, exposed = [] } = (answers.find((it) => it.dest === id) ?? answers[0]).result;
     /** @type {any[]} Each board knows only the requests that it has received. */
     const uses = answers.flatMap((it) => it.result.hooks).filter((it) => it.uses > 0);
-    list('token', tokens.map((/** @type {any} */ it) => [it.name, SCOPES.find(([scope]) => scope === (it.replaced && it.scope === 'admin' ? 'write' : it.scope))?.[1],
-      ...(typeof it.prefix === 'string' ? [`keys ${keyText(it.prefix, 60)}…`] : []), ...(it.bucket ? [`bucket ${it.bucket}`] : []),
-      !it.valid ? 'no longer valid' : it.replaced ? 'ends within a day, with the replaced cluster key' : it.expires ? `expires ${moment(it.expires * 1000).slice(0, -3)}` : 'never expires']));
-    list('hook', hooks.map((/** @type {any} */ it) => {
-      const used = lastUse(uses.filter((use) => use.name === it.name));
-      const effect = it.count ? `Counts in ${keyText(it.count, 60)}` : `Writes ${keyText(it.key ?? `${it.prefix}…`, 60)}`;
-      return [it.name, it.method ? `Runs ${it.method}` : effect, used];
-    }));
+    listTokens(tokens);
+    listHooks(hooks, uses, exposed.map((/** @type {any} */ it) => it.secret));
     const lists = await run.callEach('_list_s3_keys', {});
     listS3Keys((lists.find((it) => it.dest === id) ?? lists[0]).result.keys, lists.flatMap((it) => it.result.keys));
     report('access-fault', '');
@@ -78,17 +83,62 @@ export async function load() {
 /**
  * @param {string} kind `token`, `s3` or `hook`.
  * @param {string[][]} rows The name, then details.
- * @param {(at: number) => HTMLElement[]} [buttons] Those of a row.
+ * @param {(at: number, name: string) => HTMLElement[]} buttons Those of a row.
  */
-function list(kind, rows, buttons = (at) => [revokeButton(rows[at][0], async () => [], () => call(`_revoke_${kind}`, { name: rows[at][0] }))]) {
+function list(kind, rows, buttons) {
   byId(`${kind}-empty`).hidden = rows.length > 0;
   render(byId(`${kind}-rows`), rows, () => rows.map(([name, ...details], at) => make('li', {},
-    make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.join(' · '))), ...buttons(at))));
+    make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.join(' · '))), ...buttons(at, name))));
 }
 
-/** @type {(name: string, effects: () => Promise<string[]>, revoke: () => Promise<unknown>) => HTMLElement} */
-const revokeButton = (name, effects, revoke) => button('Revoke…',
+/** @type {(name: string, revoke: () => Promise<unknown>, effects?: () => Promise<string[]>) => HTMLElement} */
+const revokeButton = (name, revoke, effects = async () => []) => button('Revoke…',
   async () => ask(`Revoke ${name}?`, [...await effects(), 'It stops working on every board. This cannot be undone.'], 'Revoke', () => revoke().then(load)), 'plain', `Revoke ${name}`);
+
+/** @type {(name: string, replace: () => unknown) => HTMLElement} */
+const replaceButton = (name, replace) => button('Replace…', replace, null, `Replace ${name}`);
+
+/** @type {(id: string, name: string) => HTMLElement} */
+const keepButton = (id, name) => button('Keep…', () => revocation.keep([[id, name]], load), 'plain', `Keep ${name}`);
+
+/** @type {(name: string) => string} The old credential keeps its name until it is revoked. */
+const nextName = (name) => name.replace(/(?:-(\d{1,2}))?$/, (_, number = '1') => `-${Number(number) + 1}`);
+
+/** @type {(old?: {name: ?string}) => string[]} */
+const lastStep = (old) => (old ? [`Once that works, revoke ${old.name ?? 'the old key'}.`] : []);
+
+/** @type {(token: Token) => string} */
+function reachOf({ scope, prefix, bucket }) {
+  if (typeof prefix !== 'string' && !bucket) return scope === 'read' ? 'all keys, and no private files' : 'all keys, files and scripts';
+  const keys = prefix ? `keys ${keyText(prefix, 60)}…` : prefix === '' && 'all keys';
+  return [keys, bucket === '*' ? 'all files' : bucket && `bucket ${bucket}`].filter(Boolean).join(', ');
+}
+
+/** @type {(scope: string) => string} */
+const scopeText = (scope) => SCOPES.find(([it]) => it === scope)?.[1] ?? scope;
+
+/** @param {Token[]} tokens */
+function listTokens(tokens) {
+  const rows = tokens.map((it) => [it.name, scopeText(it.replaced && it.scope === 'admin' ? 'write' : it.scope), reachOf(it),
+    !it.valid ? 'no longer valid' : it.replaced ? 'ends within a day, with the replaced cluster key' : it.expires ? `expires ${moment(it.expires * 1000).slice(0, -3)}` : 'never expires']);
+  list('token', rows, (at, name) => [replaceButton(name, () => newToken(tokens[at])), revokeButton(name, () => call('_revoke_token', { name }))]);
+}
+
+/** @type {(hook: Hook) => string} */
+const effectOf = ({ method, count, key, prefix }) => (method ? `Runs ${method}` : count ? `Counts in ${keyText(count, 60)}` : `Writes ${keyText(key ?? `${prefix}…`, 60)}`);
+
+/**
+ * @param {Hook[]} hooks
+ * @param {any[]} uses
+ * @param {string[]} exposed The ids of the secrets that are older than a revocation.
+ */
+function listHooks(hooks, uses, exposed) {
+  /** @type {(name: string) => boolean} */
+  const isExposed = (name) => exposed.includes(`hook/${name}`);
+  const rows = hooks.map((it) => [it.name, ...isExposed(it.name) ? [EXPOSED] : [], effectOf(it), lastUse(uses.filter((use) => use.name === it.name))]);
+  list('hook', rows, (at, name) => [...isExposed(name) ? [replaceButton(name, () => newHook(hooks[at])), keepButton(`hook/${name}`, name)] : [],
+    revokeButton(name, () => call('_revoke_hook', { name }))]);
+}
 
 /**
  * Says which backups depend on an S3 key.
@@ -113,28 +163,41 @@ function lastUse(uses) {
 }
 
 /**
- * @param {{access_key: string, name: ?string, scope: string, bucket: ?string, exposed?: boolean, refused?: ?string}[]} keys
+ * @param {S3Key[]} keys
  * @param {any[]} uses The keys as every board lists them.
  */
 function listS3Keys(keys, uses) {
-  const rows = keys.map((it) => [it.name || it.access_key, ...it.exposed ? ['OLDER THAN A REVOCATION'] : [], ...it.refused ? ['REFUSED: see the Overview'] : [], it.scope === 'read' ? 'Read only' : 'Read and write',
+  const rows = keys.map((it) => [it.name || it.access_key, ...it.exposed ? [EXPOSED] : [], ...it.refused ? ['REFUSED: see the Overview'] : [], scopeText(it.scope),
     it.bucket ? `bucket ${it.bucket}` : 'all buckets', lastUse(uses.filter((use) => use.access_key === it.access_key)), it.access_key]);
-  list('s3', rows, (at) => {
-    const [[name], { access_key, exposed }] = [rows[at], keys[at]];
-    const keep = () => ask(`Keep ${name}?`, ['Whoever has the revoked board or cluster key can go on using it. Keep it only if nothing was stolen.'], 'Keep',
-      () => call('_keep_credential', { access_key }).then(load));
-    return [...exposed ? [button('Replace…', () => replaceKey(keys[at]), null, `Replace ${name}`), button('Keep…', keep, 'plain', `Keep ${name}`)] : [],
-      revokeButton(name, () => effectsOnBackups(access_key), () => call('_remove_s3_key', { access_key }))];
+  list('s3', rows, (at, name) => {
+    const { access_key, exposed } = keys[at];
+    return [...exposed ? [replaceButton(name, () => replaceKey(keys[at])), keepButton(`s3/${access_key}`, name)] : [],
+      revokeButton(name, () => call('_remove_s3_key', { access_key }), () => effectsOnBackups(access_key))];
   });
 }
 
+/** @type {(key: {scope: string, name: ?string}) => boolean} */
+export const isSheetKey = ({ scope, name }) => scope === 'read' && /-sheet(-\d+)?$/.test(name ?? '');
+
 /**
- * Leads to the steps that replace a key. Those of a backup are under Backups.
- * @param {{access_key: string, bucket: ?string}} key
+ * Creates a key with the same rights. The steps for the key of a backup or its sheet are under Backups.
+ * @param {S3Key} old
  */
-async function replaceKey({ access_key: accessKey, bucket }) {
-  if ((await inventory.polled())?.some((it) => it.keys.some((key) => key.access_key === accessKey))) router.go('backups');
-  else ask('Replace the key', ['Create a new key, and enter it in the program. Then revoke this one.'], 'New key', async () => newS3Key(bucket ?? ''));
+async function replaceKey(old) {
+  const { access_key: accessKey, name, scope, bucket } = old;
+  const backup = (await inventory.polled())?.find((it) => it.bucket === bucket);
+  if (backup?.keys.some((it) => it.access_key === accessKey && (it.in_use || isSheetKey(it)))) return router.go('backups');
+  return edit({
+    title: `Replace ${name ?? accessKey}`,
+    word: 'Create key',
+    fields: [{ ...NAME, value: name ? nextName(name) : '', hint: `It has the same rights: ${scopeText(scope)} · ${bucket ? `bucket ${bucket}` : 'all buckets'}.` }],
+    async submit(values) {
+      const key = await call('_make_s3_key', { name: values.name, scope, bucket: bucket ?? undefined });
+      reveal(`S3 key ${values.name}`, ['Access key or user name:', copyable(key.access_key),
+        'Secret or password. Copy it now, because it is not shown again:', copyable(key.secret_key), ...lastStep(old)]);
+      load();
+    },
+  });
 }
 
 /**
@@ -155,7 +218,7 @@ export async function makeBackupKey(bucket, scope) {
 
 /**
  * Creates an S3 key, and shows the commands that connect restic and rclone with it.
- * @param {string} proposed The bucket that the form proposes. Empty for all buckets.
+ * @param {string} proposed The bucket of a backup, which the key may then write. Empty if there is none.
  * @param {string} [proposedProgram]
  */
 export function newS3Key(proposed, proposedProgram = 'restic') {
@@ -164,19 +227,22 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
   const isKeyed = owner.current().access === 'keyed';
   const when = () => isKeyed;
   /** @type {(values: any) => boolean} */
-  const canWatch = (values) => isKeyed && values.bucket !== '' && values.scope === 'write';
+  const writesBucket = (values) => values.reach === 'bucket' && values.scope === 'write';
+  /** @type {(values: any) => boolean} */
+  const canWatch = (values) => isKeyed && writesBucket(values);
   edit({
     title: proposed ? 'Connect a backup program' : 'New S3 key',
     word: isKeyed ? 'Create key' : 'Show commands',
     fields: [{ ...NAME, when },
-      { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: proposed, isOptional: true, hint: `It is created if it does not exist.${isKeyed ? ' Leave this empty to allow all buckets.' : ''}` },
-      { name: 'scope', label: 'Allowed to', options: SCOPES.slice(0, 2), when },
+      { name: 'scope', label: 'Allowed to', options: SCOPES.slice(0, 2), value: proposed ? 'write' : 'read', when },
+      { name: 'reach', label: 'Works for', options: [['bucket', 'One bucket'], ['all', 'All buckets']], when },
+      { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: proposed, hint: 'It is created if it does not exist.', when: (values) => values.reach === 'bucket' },
       { name: 'program', label: 'Program', options: PROGRAMS, value: proposedProgram, hint: 'Give each program a bucket of its own.' },
       { ...notify.daysField(proposed ? 3 : ''), when: canWatch },
-      { ...keep, when: (values) => values.bucket !== '' && values.scope === 'write' && keep.when?.(values) === true }],
+      { ...keep, when: (values) => writesBucket(values) && keep.when?.(values) === true }],
     async submit(values) {
       const { name, scope, program, days } = values;
-      const bucket = values.bucket || undefined;
+      const bucket = values.reach === 'bucket' ? values.bucket : undefined;
       if (bucket && program === 'rclone' && scope === 'write' && await isRestic(bucket)) {
         throw new Failure(`${bucket} holds a restic repository, which other files could damage. Choose another bucket.`);
       }
@@ -215,21 +281,35 @@ function s3Commands({ access_key: access, secret_key: secret }, bucket, scope, h
     copyable(`${rclone} ${isRead ? `lsf ${remote}:${bucket}` : `copy Documents ${remote}:${bucket}/Documents`}`)];
 }
 
-function newToken() {
+/**
+ * Returns the limits that give a token what the form says. Without limits, `read` reaches no private file.
+ * @param {import('./dialog.js').Values} values
+ * @returns {{prefix?: ?string, bucket?: ?string}}
+ */
+function limitsOf({ scope, reach, prefix, bucket }) {
+  if (scope === 'admin') return {};
+  if (reach === 'all') return scope === 'read' ? { prefix: '', bucket: '*' } : {};
+  return reach === 'bucket' ? { bucket } : { prefix: reach === 'prefix' ? prefix.trim() || prefix : '' };
+}
+
+/** @param {Token} [old] The token whose rights the new one gets. */
+function newToken(old) {
   /** @type {(reach: string) => (values: any) => boolean} */
   const only = (reach) => (values) => values.scope !== 'admin' && values.reach === reach;
+  const expiry = { name: 'days', label: 'Expires', options: EXPIRIES, value: old && !old.expires ? '0' : '30' };
   edit({
-    title: 'New token',
+    title: old ? `Replace ${old.name}` : 'New token',
     word: 'Create',
-    fields: [NAME, { name: 'scope', label: 'Allowed to', options: SCOPES },
-      { name: 'reach', label: 'Works for', options: REACHES, when: (values) => values.scope !== 'admin' },
-      { name: 'prefix', label: 'Prefix', isOptional: true, hint: 'For example `attic/`. Leave this empty to allow all keys.', when: only('prefix') },
-      { name: 'bucket', label: 'Bucket', spelling: 'bucket', when: only('bucket') },
-      { name: 'days', label: 'Expires', options: [['0', 'Never'], ['1', 'After a day'], ['30', 'After 30 days'], ['365', 'After a year']] }],
+    fields: old ? [{ ...NAME, value: nextName(old.name), hint: `It has the same rights: ${scopeText(old.scope)} · ${reachOf(old)}.` }, expiry]
+      : [NAME, { name: 'scope', label: 'Allowed to', options: SCOPES },
+        { name: 'reach', label: 'Works for', options: REACHES, hint: 'Only a computer that may write can also run scripts.', when: (values) => values.scope !== 'admin' },
+        { name: 'prefix', label: 'Prefix', hint: 'For example `attic/`.', when: only('prefix') },
+        { name: 'bucket', label: 'Bucket', spelling: 'bucket', when: only('bucket') }, expiry],
     async submit(values) {
-      const { name, scope, days } = values;
-      const [prefix, bucket] = ['prefix', 'bucket'].map((it) => (only(it)(values) ? values[it].trim() : undefined));
-      const { token } = await call('_create_token', { name: name.trim(), scope, prefix, bucket, ttl_s: days * 86400 || undefined });
+      const [{ name, days }, { scope }, limits] = [values, old ?? values, old ?? limitsOf(values)];
+      const { token } = await call('_create_token', { name, scope, prefix: limits.prefix ?? undefined, bucket: limits.bucket ?? undefined, ttl_s: days * 86400 || undefined });
+      const { prefix } = limits;
+      const bucket = typeof prefix === 'string' ? '' : limits.bucket?.replace('*', 'files');
       const [isRead, key] = [scope === 'read', `${prefix ?? ''}lamp`];
       const quoted = /^\w[\w/.-]*$/.test(key) ? key : `'${key.replaceAll("'", "'\\''")}'`;
       const command = bucket ? `ls ring:${bucket}` : isRead ? `get ${quoted}` : `put ${quoted} on`;
@@ -237,28 +317,32 @@ function newToken() {
       reveal(`Token ${name}`, ['Copy it now. It is not shown again.', copyable(token),
         'With the command line:', copyable(`roundel ${command} --node ${address} --tls ${id} --token ${token}`),
         'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${host()}/${path}`),
-        'To use the command line without these options:', copyable(`roundel login --node ${address} --tls ${id} --token ${token}`)]);
+        'To use the command line without these options:', copyable(`roundel login --node ${address} --tls ${id} --token ${token}`),
+        ...lastStep(old)]);
       load();
     },
   });
 }
 
-async function newHook() {
+/** @param {Hook} [old] The webhook whose effect the new one gets. */
+async function newHook(old) {
   /** @type {{name: string}[]} */
   const methods = (await poll('get_program'))?.methods ?? [];
   /** @type {(kind: string) => (values: any) => boolean} */
   const only = (kind) => (values) => values.kind === kind;
   edit({
-    title: 'New webhook',
+    title: old ? `Replace ${old.name}` : 'New webhook',
     word: 'Create',
-    fields: [NAME,
-      { name: 'kind', label: 'A request', options: [['key', 'Writes one key'], ['prefix', 'Writes keys with a prefix'], ['count', 'Adds to a counter'], ['method', 'Runs a script']] },
+    fields: old ? [{ ...NAME, value: nextName(old.name), hint: `It has the same rights: ${effectOf(old)}.` }] : [NAME,
+      { name: 'kind', label: 'A request', options: EFFECTS },
       { name: 'key', label: 'Key', hint: 'For example `attic/temperature`.', when: only('key') },
       { name: 'prefix', label: 'Prefix', hint: 'With `attic/`, the request `?temp=21` writes `attic/temp`.', when: only('prefix') },
       { name: 'count', label: 'Key of the counter', hint: 'For example `water/litres`. Each request adds 1, or the number in `?by=5`.', when: only('count') },
       { name: 'method', label: 'Script', options: methods.map((it) => [it.name, it.name]), when: only('method') }],
-    async submit(values) {
-      const { name, path } = await call('_create_hook', { name: values.name.trim(), [values.kind]: values[values.kind] });
+    async submit(entered) {
+      /** @type {import('./dialog.js').Values} */
+      const values = old ? { ...old, kind: EFFECTS.find(([it]) => it in old)?.[0] } : entered;
+      const { name, path } = await call('_create_hook', { name: entered.name, [values.kind]: values[values.kind] });
       const url = `http://${host()}${path}`;
       const example = values.kind === 'count' ? '' : `${values.kind === 'prefix' ? '/temp' : ''}?value=21.5`;
       // A device shows nobody its errors, so the page checks that the ring can count.
@@ -266,7 +350,7 @@ async function newHook() {
         .then(() => [], (error) => [make('p', { class: 'fault' }, `The webhook cannot count yet. ${error.message}`)]);
       reveal(`Webhook ${name}`, [...warnings, 'Copy this URL into the device now. It is not shown again.', copyable(url),
         'To try it:', copyable(`curl "${url}${example}"`),
-        failover.advice()]);
+        ...lastStep(old), failover.advice()]);
       load();
     },
   });

@@ -4,6 +4,7 @@ import { Failure, call, poll } from './wire.js';
 import { duration, make, minute, say } from './word.js';
 import { button, byId, render, report } from './dom.js';
 import { ask, edit } from './dialog.js';
+import { keep } from './revocation.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
 
@@ -52,14 +53,8 @@ function rowOf({ name, service, host, after_s: afterS, delivered_ms: deliveredMs
     make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.filter(Boolean).join(' · ')),
       error && make('p', { class: 'fault', role: 'alert' }, `The last attempt failed: ${error}.`),
       exposed ? make('p', { class: 'fault' }, 'This URL is older than a revocation. Add a new one, and remove this.') : null),
-    exposed ? button('Keep…', () => keep(name), 'plain', `Keep ${name}`) : null,
+    exposed ? button('Keep…', () => keep([[`target/${name}`, name]], load), 'plain', `Keep ${name}`) : null,
     button('Send a test', () => test(name), null, `Send a test to ${name}`), button('Remove…', remove, 'plain', `Remove ${name}`));
-}
-
-/** @param {string} name */
-export function keep(name) {
-  ask(`Keep ${name}?`, ['Whoever has the revoked board or cluster key can go on sending to it. Keep it only if nothing was stolen.'], 'Keep',
-    () => call('_keep_credential', { target: name }).then(load));
 }
 
 /**

@@ -9,7 +9,6 @@ import * as computers from './computers.js';
 import * as failover from './failover.js';
 import * as key from './key.js';
 import * as machine from './machine.js';
-import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as published from './published.js';
 import * as retention from './retention.js';
@@ -31,7 +30,7 @@ import * as space from './space.js';
  * @property {string} [explanation] The rest of the text.
  * @property {?string} [node] The id of the subject, if it is a member or is awaited.
  * @property {number} [cause] The index of the alert whose remedy comes first.
- * @property {{address?: string, join?: ?string, older?: string[], warning?: string, purchase?: string, prefixes?: string[]}} [details] What the buttons need.
+ * @property {{address?: string, join?: ?string, older?: string[], warning?: string, purchase?: string, kind?: string, secrets?: string[][], prefixes?: string[]}} [details] What the buttons need.
  * @property {boolean} [hidden] The reader may not know the subject.
  */
 
@@ -108,6 +107,20 @@ const makeRoom = (alert) => [largerDisk(alert), show('files'), ['Empty a history
 const onBoard = (label, work) => ({ node, subject }) => [
   ...node ? [/** @type {Action} */ ([label, () => work({ hash: node, name: named(subject), alive: true })])] : [], show('boards')];
 
+/** @type {Record<string, Action[]>} The ways to replace each kind of secret. */
+const REPLACEMENTS = {
+  password: [['Change the password…', owner.enter]],
+  s3: [show('access'), show('backups')],
+  target: [show('settings')],
+  hook: [show('access')],
+  device: [show('automations')],
+  site: [show('sites')],
+  certificate: [confirmed('Remove the certificate', 'Programs that use its names stop working.', () => call('_remove_certificate', {}))],
+};
+
+/** @type {(alert: Alert) => Action[]} */
+const replaceSecrets = ({ details: { kind = '', secrets = [] } = {} }) => [...REPLACEMENTS[kind] ?? [], ['Keep…', () => revocation.keep(secrets)]];
+
 /** @type {Record<string, (alert: Alert) => Action[]>} */
 const REMEDIES = {
   get_running: (it) => [bringBack(it), ...remove(it)],
@@ -136,8 +149,9 @@ const REMEDIES = {
   print_sheet: ({ subject }) => [['Recovery sheet…', () => computers.attempt('Recovery sheet', () => openSheet(subject))], retire(subject)],
   publish_keys: ({ details: { prefixes = [] } = {} }) => [['Publish…', () => published.publish(prefixes)], ['Keep private…', () => published.keepPrivate(prefixes)]],
   replace_token: revoke,
-  replace_keys: () => [show('access'), show('backups')],
-  replace_target: ({ subject }) => [show('settings'), ['Keep it…', () => notify.keep(subject)]],
+  replace_keys: replaceSecrets,
+  replace_target: replaceSecrets,
+  replace_secrets: replaceSecrets,
   show_access: () => [show('access')],
   show_automations: () => [show('automations')],
   show_settings: () => [show('settings')],

@@ -1,6 +1,6 @@
 // Shuts out a stolen board or a leaked key, and resets a revoked board.
 
-import { call, poll } from './wire.js';
+import { Failure, call, poll } from './wire.js';
 import { called, make } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
@@ -38,8 +38,25 @@ export function revoke(board) {
     load();
     reveal(`${called(board)} is revoked`, [
       'Whoever has that board can read the files on it. The backups of your computers stay encrypted.',
-      'Change your password, and download the new cluster key under Access. If you have an off-site copy, pair it again. The Overview lists the keys and notifications to replace.']);
+      'Download the new cluster key under Access. The Overview lists the secrets to replace. If that board was on Wi-Fi, also change the Wi-Fi password.']);
   });
+}
+
+/**
+ * Ends the report of secrets that are older than a revocation. Of several, the owner chooses.
+ * @param {string[][]} secrets The id and the name of each.
+ * @param {() => unknown} [onKept]
+ */
+export function keep(secrets, onKept) {
+  /** @param {string[]} ids */
+  const work = async (ids) => {
+    if (ids.length === 0) throw new Failure('Choose one first.');
+    for (const secret of ids) await call('_keep_credential', { secret });
+    await onKept?.();
+  };
+  const [[id, name]] = secrets;
+  if (secrets.length === 1) ask(`Keep ${name}?`, ['Whoever has the revoked board or cluster key can go on using it. Keep it only if nothing was stolen.'], 'Keep', () => work([id]));
+  else edit({ title: 'Keep secrets', word: 'Keep', fields: [{ name: 'ids', label: 'Keep these, because nothing was stolen', type: 'set', value: [], options: secrets }], submit: ({ ids }) => work(ids) });
 }
 
 function replaceKey() {
@@ -51,7 +68,7 @@ function replaceKey() {
     async submit({ end }) {
       await call('rotate_key', { now: end === 'now' });
       reveal('The cluster key is replaced', ['Download it again, and give your programs new tokens.',
-        'After a leak, change your password. Check that all boards, webhooks and automations are yours. The Overview lists the keys and notifications to replace.', NEW_CERTIFICATE]);
+        'After a leak, check that all boards and automations are yours. The Overview lists the secrets to replace.', NEW_CERTIFICATE]);
     },
   });
 }

@@ -18,7 +18,7 @@ const paragraph = (text) => make('p', {}, ...quoted(text));
 const readers = new Map();
 
 /** @type {(backup?: import('./inventory.js').Backup) => import('./inventory.js').Key[]} The keys of earlier sheets that a thief may have. */
-export const exposedSheetKeys = (backup) => backup?.keys.filter((it) => it.exposed && it.scope === 'read' && /-sheet(-\d+)?$/.test(it.name ?? '')) ?? [];
+export const exposedSheetKeys = (backup) => backup?.keys.filter((it) => it.exposed && access.isSheetKey(it)) ?? [];
 
 /**
  * @param {string} bucket

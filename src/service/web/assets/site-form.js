@@ -64,8 +64,8 @@ import { ask, edit, reveal } from './dialog.js';
 
 const NAME_HINT = 'Up to 16 lower-case letters, digits and hyphens, such as `aunt`.';
 /** The scopes that a site's calls can have, with their labels. */
-export const RIGHTS = [['none', 'Only copy what is shared'], ['read', 'Also read this ring'],
-  ['write', 'Also read and write this ring'], ['admin', 'Do everything, like the owner']];
+export const RIGHTS = [['none', 'Only copy what is shared'], ['read', 'Also read all keys, but no private files'],
+  ['write', 'Also read and write all keys and files, and run scripts'], ['admin', 'Do everything, like the owner']];
 
 /**
  * @param {Site | undefined} site
