@@ -25,7 +25,7 @@ has been off for an hour.";
 #[derive(Debug, clap::Args)]
 #[command(after_help = DROPPED)]
 pub(super) struct ResetArgs {
-    /// Ask the ring to accept the board again. Until it does, the board trusts everyone on the LAN.
+    /// Ask the ring to accept the board again.
     #[arg(long)]
     join: bool,
     #[command(flatten)]

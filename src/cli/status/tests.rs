@@ -46,7 +46,7 @@ fn access_level_is_described() {
         cluster["cluster"]["access"] = json!(access);
         super::access(&serde_json::from_value(cluster).unwrap(), Paint::PLAIN)
     };
-    assert!(of(Some("keyed")).unwrap().contains("can only read"));
+    assert!(of(Some("keyed")).unwrap().contains("only what is published"));
     assert!(
         of(Some("provisional"))
             .unwrap()
