@@ -14,7 +14,11 @@ mod document;
 mod embedded;
 pub mod feed;
 
+use std::io::Write;
 use std::sync::LazyLock;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
 
 use self::embedded::{DOCUMENT, Embedded, FILES};
 use crate::Service;
@@ -116,9 +120,23 @@ fn with_security_headers(answer: Answer) -> Answer {
         .with("Cross-Origin-Resource-Policy", "same-origin")
 }
 
-fn html(text: String) -> Answer {
-    with_security_headers(Answer::new(200, DOCUMENT.content_type, text))
-        .with("Cache-Control", "no-store")
+/// Compresses the document. It has no secret, which the length could reveal.
+fn gzipped(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let written = encoder
+        .write_all(text.as_bytes())
+        .and_then(|()| encoder.finish());
+    written.expect("writing to a Vec cannot fail")
+}
+
+fn html(text: String, fields: &Fields) -> Answer {
+    let answer = match accepts_gzip(fields) {
+        true => {
+            Answer::new(200, DOCUMENT.content_type, gzipped(&text)).with("Content-Encoding", "gzip")
+        }
+        false => Answer::new(200, DOCUMENT.content_type, text),
+    };
+    with_security_headers(answer).with("Cache-Control", "no-store")
 }
 
 impl Service {
@@ -145,13 +163,14 @@ impl Service {
             None if path == "/" => Answer::new(302, "", "").with("Location", PRESENTATION_PATH),
             None => {
                 let session = self.session_json(request, fields, caller == Caller::Owner);
-                html(match self.is_locked_for(request, caller) {
+                let text = match self.is_locked_for(request, caller) {
                     true => document::locked(self.env(), &session),
                     false => {
                         let overview = self.health().try_report(caller).await.map(|it| it.overview);
                         document::of(self.env(), &session, overview.as_deref())
                     }
-                })
+                };
+                html(text, fields)
             }
             Some("events") => self.handle_feed(request),
             Some(name) => match ASSETS.iter().find(|asset| asset.name == name) {
@@ -198,7 +217,8 @@ mod tests {
                 .iter()
                 .all(|it| it.gzipped.len() <= SCRIPTS_BYTES_MAX)
         );
-        let bytes = template().len() + rest.iter().map(|it| it.gzipped.len()).sum::<usize>();
+        let bytes =
+            gzipped(template()).len() + rest.iter().map(|it| it.gzipped.len()).sum::<usize>();
         println!("a browser downloads {bytes} bytes");
         assert!(bytes <= PAGE_BYTES_MAX, "{bytes}");
     }
