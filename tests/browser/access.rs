@@ -196,3 +196,37 @@ fn forms_give_what_they_say_and_replacements_keep_their_rights() {
         );
     });
 }
+
+#[test]
+fn refused_reads_are_published_with_one_question_and_a_guest_then_sees_only_those() {
+    exclusive(|| {
+        let _board = RemoteBoard::start();
+        let browser = &Browser::start_checking_certificates();
+        claim(browser);
+        browser.wait_for_text("#setup button.strong", "Use ");
+        for key in ["alarm", "public/lamp", "sensor/attic"] {
+            call(browser, "put", json!({"key": key, "value": 1}));
+        }
+        let reads = |key| shell(&format!("curl -fs http://10.0.0.1:38400/kv/{key}")).0;
+        assert!(!reads("sensor/attic"));
+        press(browser, "may not read the keys", "Publish…");
+        browser.click("#form-go");
+        answer(browser, "These are sensor/attic.", "#sure-go");
+        browser.go("access");
+        browser.wait_for_text("#published-rows", "sensor/");
+        assert!(reads("sensor/attic") && !reads("alarm"));
+        browser.go("overview");
+        press(browser, "may not read the keys", "Keep private…");
+        answer(browser, "alarm", "#sure-go");
+        let banner = "document.getElementById('banner').textContent";
+        browser.wait("no problem", &format!("!{banner}.includes('may not read')"));
+
+        browser.open("http://10.0.0.1:38400/presentation#/data");
+        browser.wait_for_text("#items", "sensor/attic");
+        let shown = browser.text("#bucket");
+        assert!(
+            shown.contains("public/lamp") && !shown.contains("alarm"),
+            "{shown}"
+        );
+    });
+}

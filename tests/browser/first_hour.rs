@@ -63,7 +63,7 @@ fn claim(browser: &Browser, ring: &mut Ring) {
     }
     browser.wait(
         "nothing to confirm",
-        &format!("!{}", has_text("banner", "trusts everyone")),
+        &format!("!{}", has_text("banner", "no owner yet")),
     );
 }
 

@@ -334,7 +334,7 @@ fn unconfirmed_ring_shows_banner() {
         let banner = "document.getElementById('banner').innerText";
         browser.wait(
             "the banner",
-            &format!("{banner}.includes('trusts everyone on this network until you confirm it')"),
+            &format!("{banner}.includes('no owner yet, so everyone on this network')"),
         );
         browser.wait("it is on the board itself", &has_role("may write"));
         browser.capture_page("provisional", Some(600));
@@ -431,17 +431,20 @@ fn removed_board_is_not_offered_as_a_ring_to_join() {
 }
 
 #[test]
-fn confirmation_names_the_offline_board_that_it_leaves_out() {
+fn first_password_names_the_offline_board_that_it_leaves_out() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "attic"]);
         ring.board(1).kill();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         browser.wait_for_text("#banner", "attic is offline");
-        browser.wait_for_text("#banner", "Confirm this ring");
-        browser.click("#banner button");
-        browser.wait_for_text("#sure", "Offline, and so not included: attic.");
-        browser.click("#sure-go");
+        browser.click("#reader-act");
+        browser.wait_for_text("#door-note", "Offline, and so not included: attic.");
+        browser.fill("#door-code", &claim_code(&mut ring));
+        for field in ["#door-new", "#door-again"] {
+            browser.fill(field, PASSWORD);
+        }
+        browser.click("#door-go");
         browser.wait_for_text("#banner", "attic was removed");
     });
 }

@@ -46,11 +46,15 @@ fn access_level_is_described() {
         cluster["cluster"]["access"] = json!(access);
         super::access(&serde_json::from_value(cluster).unwrap(), Paint::PLAIN)
     };
-    assert!(of(Some("keyed")).unwrap().contains("only what is published"));
+    assert!(
+        of(Some("keyed"))
+            .unwrap()
+            .contains("only what is published")
+    );
     assert!(
         of(Some("provisional"))
             .unwrap()
-            .contains("can read and write until you run")
+            .contains("can read and write keys")
     );
     assert!(of(Some("open")).unwrap().contains("can join"));
     assert_eq!(of(None), None, "an older board says nothing");
@@ -138,10 +142,7 @@ fn pairing_shows_board_count_and_fingerprint_or_note() {
     };
     assert_eq!(
         of(json!({"members": 3, "fingerprint": "012 345"})).as_deref(),
-        Some(
-            "fingerprint 012 345, 3 boards; if every board shows the same, run `roundel \
-             key confirm`"
-        )
+        Some("fingerprint 012 345, 3 boards; every board should show the same")
     );
     assert_eq!(
         of(json!({"members": 2, "fingerprint": null, "fingerprint_note": "waits for b"})),
