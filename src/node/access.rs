@@ -268,6 +268,7 @@ mod tests {
 
     fn stored(confirmed: bool) -> String {
         let stored = StoredKeyring {
+            guard: Default::default(),
             keyring: Keyring::new(key()),
             confirmed,
             revoked: vec![],

@@ -208,6 +208,7 @@ mod tests {
         use roundel_security::key::{ClusterKey, Keyring};
         let (_temp, at) = directory();
         let [old, new] = [1, 2].map(|epoch| StoredKeyring {
+            guard: Default::default(),
             keyring: Keyring::new(ClusterKey::new(epoch, [epoch as u8; 32])),
             confirmed: epoch == 2,
             revoked: vec![],

@@ -273,6 +273,7 @@ mod tests {
     fn stored() -> StoredKeyring {
         let [previous, current, next] = [1, 2, 3].map(|n| ClusterKey::new(n, [n as u8; 32]));
         StoredKeyring {
+            guard: Guard::None,
             keyring: Keyring {
                 previous: Some(previous),
                 current,
@@ -295,7 +296,10 @@ mod tests {
         let mut one = whole;
         one.keyring = Keyring::new(one.keyring.current.clone());
         (one.confirmed, one.revoked) = (false, vec![]);
-        assert_eq!(StoredKeyring::from_text(&one.to_text()), Ok(one.clone()));
+        for guard in [Guard::None, Guard::Closed, Guard::Asking] {
+            one.guard = guard;
+            assert_eq!(StoredKeyring::from_text(&one.to_text()), Ok(one.clone()));
+        }
         one.lineage = Some(Lineage {
             drawn: vec![KeySignature {
                 kid: [5; 8],
@@ -329,7 +333,7 @@ mod tests {
     fn releases_before_lineages_read_the_same_keys() {
         for confirmed in [true, false] {
             let mut stored = stored();
-            stored.confirmed = confirmed;
+            (stored.confirmed, stored.guard) = (confirmed, Guard::Closed);
             stored.lineage = Some(Lineage {
                 past: vec![[8; 32]],
                 known: Some([Id::of(b"a")].into()),
