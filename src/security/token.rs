@@ -15,6 +15,9 @@
 //!
 //! The scope of a *revocable* token also has its highest bit set. Such a token is valid only while
 //! the ring lists its id, and a release that knows no such list refuses it.
+//!
+//! A client that knows only a token can have a board prove its id: it sends the token with a tag of
+//! zeros, and the board returns the HMAC-SHA256 of its id under the real tag.
 
 use std::fmt;
 
@@ -25,10 +28,13 @@ use super::hex;
 use super::hmac::{MacKey, TAG_BYTES, Tag};
 use super::key::{ClusterKey, Keyring, Kid};
 use roundel_base::access::Scope;
+use roundel_base::id::Id;
 use roundel_base::time::WallTime;
 
 /// The prefix of every token.
 const PREFIX: &str = "roundel-token-1.";
+/// Separates the proof of a board's id from other uses of a tag.
+const PROOF_DOMAIN: &[u8] = b"roundel board 1";
 /// The length of the signed part, before the tag.
 const CLAIM_BYTES: usize = 8 + 8 + 1 + 8;
 /// The bit of the scope byte that marks a revocable token.
@@ -146,6 +152,28 @@ impl Token {
         Token::parse(text).map(|token| token.kid)
     }
 
+    /// Returns a token with zeros in place of its tag, which anybody may see.
+    pub fn without_secret(text: &str) -> Option<String> {
+        let bytes = [&Token::parse(text)?.claim()[..], &[0; TAG_BYTES]].concat();
+        Some(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes)))
+    }
+
+    /// Returns the proof, in hex, that a board has the cluster key of a token. Its tag is ignored.
+    pub fn prove(text: &str, keyring: &Keyring, board: &Id) -> Option<String> {
+        let token = Token::parse(text)?;
+        let tag = mac_key(keyring.find(&token.kid)?).tag(&[&token.claim()]);
+        let proof = MacKey::new(&tag).tag(&[PROOF_DOMAIN, board.as_bytes()]);
+        Some(hex::encode(&proof))
+    }
+
+    /// Returns whether a board with this id has made `proof` for the token.
+    pub fn is_proved(text: &str, board: &Id, proof: &str) -> bool {
+        let both = Token::parse(text).zip(hex::decode::<TAG_BYTES>(proof));
+        both.is_some_and(|(token, proof)| {
+            MacKey::new(&token.tag).verify(&[PROOF_DOMAIN, board.as_bytes()], &proof)
+        })
+    }
+
     /// Parses a token without verifying it.
     fn parse(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
@@ -204,6 +232,20 @@ fn mac_key(key: &ClusterKey) -> MacKey {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_board_with_the_cluster_key_proves_its_id() {
+        let key = ClusterKey::new(0, [1; 32]);
+        let token = Token::revocable(&key, [7; 8], Scope::Read, Some(9)).to_text();
+        let (keyring, claim) = (Keyring::new(key), Token::without_secret(&token).unwrap());
+        let (board, other) = (Id::of(b"board"), Id::of(b"other"));
+        let proof = Token::prove(&claim, &keyring, &board).unwrap();
+        assert!(Token::is_proved(&token, &board, &proof));
+        assert!(!Token::is_proved(&token, &other, &proof));
+        assert!(!Token::is_proved(&claim, &board, &proof));
+        let foreign = Keyring::new(ClusterKey::new(0, [2; 32]));
+        assert_eq!(Token::prove(&claim, &foreign, &board), None);
+    }
     use proptest::prelude::*;
 
     const EXPIRES: u64 = 2_000;

@@ -17,6 +17,7 @@ pub mod fleet;
 pub(crate) mod item;
 pub(crate) mod login;
 pub mod pages;
+pub(crate) mod proof;
 pub(crate) mod rings;
 pub mod rpc;
 pub mod shape;

@@ -9,7 +9,7 @@ use crate::client::args::ClientArgs;
 use crate::client::login::{Board, Login};
 use crate::client::rpc::Client;
 use crate::client::sudo::Sudoer;
-use crate::client::target;
+use crate::client::{proof, target};
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, note};
 use roundel_base::id::Id;
@@ -29,7 +29,7 @@ Examples:
   roundel login
   sudo roundel login
   roundel login --key cluster.key
-  roundel login --node 192.168.1.7 --tls ID --token TOKEN")]
+  roundel login --token TOKEN")]
 pub(crate) struct Args {
     /// The permissions of the token that is created.
     #[arg(long, default_value = "admin", value_parser = ["read", "write", "admin"])]
@@ -41,7 +41,7 @@ pub(crate) struct Args {
 /// Verifies the credentials, and stores the login.
 pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let sudoer = Sudoer::find()?;
-    let mut client = target::connect_anew(&args.client).await?;
+    let mut client = target::connect_anew(&proof::pinned(&args.client).await?).await?;
     let name = token_name();
     let params = json!({"name": name, "scope": args.scope});
     let given = args.client.token.clone().filter(|it| !it.is_empty());

@@ -418,6 +418,9 @@ impl Service {
             /// The ring is private and will refuse signed requests over this connection.
             #[serde(skip_serializing_if = "std::ops::Not::not")]
             needs_tls: bool,
+            /// For `?token=`: shows that `to` has the cluster key of that token.
+            #[serde(skip_serializing_if = "Option::is_none")]
+            token_proof: Option<String>,
         }
         let env = self.env();
         let now = (env.entrance.now)().time;
@@ -430,6 +433,8 @@ impl Service {
             kid: kid.map(|kid| kid.to_string()),
             nonce: roundel_security::hex::encode(&nonce),
             needs_tls: self.is_locked_for(request, Caller::Member),
+            token_proof: (request.target.split_once("?token="))
+                .and_then(|it| Token::prove(it.1, self.keys().keyring.as_ref()?, &env.id)),
         };
         to_raw_value(&challenge).expect("a challenge can be written as JSON")
     }
