@@ -1,4 +1,4 @@
-//! `roundel certificate`: imports, shows and removes the owner's TLS certificate.
+//! `roundel certificate`: prints the ring's authority, and manages an imported certificate.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use crate::client::address;
 use crate::client::args::ClientArgs;
+use crate::client::authority::Authority;
 use crate::client::rpc::{Client, RpcError};
 use crate::client::target;
 use crate::failure::{Failure, Kind};
@@ -17,13 +19,19 @@ use roundel_base::time::WallTime;
 use roundel_service::certificate::PEM_BYTES_MAX;
 use roundel_wire::jsonrpc::Code;
 
+/// The note after a revocation, and after the end of a leaked cluster key.
+pub(crate) const AUTHORITY_REPLACED: &str = "the ring's certificate authority is replaced. Give \
+    your programs the new one from `roundel certificate authority`, and remove the old one";
+
 /// Arguments of `roundel certificate`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Every board presents the certificate to clients that ask for one of its names. Others still get \
-the board's self-signed one. Requires admin access.
+Programs verify every board with the ring's certificate authority. It can sign only for local \
+names and private addresses. For a name on the internet, import a certificate: every board \
+presents it to clients that ask for one of its names. Requires admin access.
 
-Example:
+Examples:
+  roundel certificate authority > roundel-ca.crt
   roundel certificate import fullchain.pem key.pem")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -32,6 +40,15 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Verb {
+    /// Print the ring's certificate authority in PEM.
+    Authority {
+        /// End the self-signed certificates that updated boards have kept. Programs that have
+        /// stored one then need the authority.
+        #[arg(long)]
+        drop_old: bool,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Import a certificate for all boards, in place of an earlier one.
     Import {
         /// The PEM files with the certificate, its issuers and its private key.
@@ -40,16 +57,20 @@ enum Verb {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Show the certificate's names and expiry.
+    /// Show the imported certificate's names and expiry.
     Show(ClientArgs),
-    /// Remove the certificate and its key from all boards.
+    /// Remove the imported certificate and its key from all boards.
     Remove(ClientArgs),
 }
 
 /// Runs the subcommand.
 pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failure> {
-    let (Verb::Import { client, .. } | Verb::Show(client) | Verb::Remove(client)) = &verb;
+    let (Verb::Authority { client, .. }
+    | Verb::Import { client, .. }
+    | Verb::Show(client)
+    | Verb::Remove(client)) = &verb;
     let result = match &verb {
+        Verb::Authority { drop_old, .. } => return print_authority(client, *drop_old, out).await,
         Verb::Import { files, .. } => {
             let texts: Result<Vec<_>, _> = files.iter().map(|it| read(it)).collect();
             let params = json!({"pem": texts?.join("\n")});
@@ -77,7 +98,7 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
         return Ok(writeln!(out, "{result}")?);
     }
     let Some(names) = result["names"].as_array() else {
-        note("removed the certificate; the boards present their self-signed ones");
+        note("removed the certificate; the boards present their own");
         return Ok(());
     };
     let names = Vec::from_iter(names.iter().filter_map(Value::as_str).map(escaped));
@@ -86,6 +107,33 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
     writeln!(out, "Names        {}", names.join(", "))?;
     writeln!(out, "Expires      {expiry} UTC")?;
     Ok(writeln!(out, "Fingerprint  {fingerprint}")?)
+}
+
+async fn print_authority(args: &ClientArgs, drop_old: bool, out: &mut Out) -> Result<(), Failure> {
+    let mut board = target::connect(args).await?;
+    if drop_old {
+        board.call("_drop_old_certificates", &json!({})).await?;
+    }
+    let address = address::of_board(&mut board).await?.to_string();
+    let authority = Authority::fetch(&mut board, &address)
+        .await?
+        .ok_or_else(|| {
+            let what = "this board's release has no certificate authority";
+            Failure::new(Kind::Failed, what, "update it with `roundel update`")
+        })?;
+    if authority.old > 0 {
+        note(
+            "updated boards still present their self-signed certificates, which are included. \
+             Browsers and phones use only the authority: for them, add --drop-old",
+        );
+    }
+    if args.json {
+        return Ok(writeln!(out, "{}", json!(authority))?);
+    }
+    for line in authority.pem.lines() {
+        writeln!(out, "{}", escaped(line))?;
+    }
+    Ok(())
 }
 
 fn read(path: &Path) -> Result<String, Failure> {

@@ -45,7 +45,7 @@ export! {
         Realm RunId frame line_bytes queue
     };
     security = roundel_security {
-        certificate cipher hex hkdf hmac identity key password rnd1 seal sigv4 spake2 token window
+        cipher hex hkdf hmac identity key password rnd1 seal sigv4 spake2 token window
     };
     telemetry = roundel_telemetry {
         count_http count_refused_connection count_request count_zmq count_zre_skipped head operation

@@ -11,10 +11,12 @@ use tokio::task::AbortHandle;
 
 use roundel_base::owner::Credential;
 use roundel_proto::ssdp::link::Prefix;
+use roundel_runtime::certificate::Issuer;
 use roundel_runtime::driver::Handle;
 use roundel_runtime::interface;
 use roundel_security::identity::Identity;
 use roundel_service::Service;
+use roundel_service::certificate::Authority;
 use roundel_service::failover::{OFF, System, run};
 
 const FIFO: &str = "ring-address.fifo";
@@ -25,6 +27,7 @@ pub(super) struct Host {
     pub(super) address_file: Option<PathBuf>,
     pub(super) has_mdns: bool,
     pub(super) credential: watch::Receiver<Option<Credential>>,
+    pub(super) issuer: Issuer,
 }
 
 impl Host {
@@ -88,6 +91,18 @@ impl System for Host {
 
     fn generate_key(&self) -> Option<Vec<u8>> {
         Identity::generate().ok()
+    }
+
+    fn share_authority(&self) -> Option<Authority> {
+        self.issuer.share_authority()
+    }
+
+    fn old_certificate(&self) -> Option<Vec<u8>> {
+        self.issuer.old()
+    }
+
+    fn certificate_for(&self, host: &str, ring: &Authority) -> Option<Vec<u8>> {
+        Some(self.issuer.present(host, Some(ring)).der)
     }
 
     fn credential(&self) -> Option<Credential> {

@@ -258,7 +258,7 @@ impl Node {
         ))?;
         let seed = random::<32>()?;
         let info = NodeInfo::new(&start, &config, endpoint, seed);
-        let issuer = subject::issuer(&start, &config, &info.name)?;
+        let (issuer, terminator) = subject::tls(&start, &config, &info.name)?;
         let store_path = start.directory.store_path();
         let mount = start::store_mount(&store_path);
         let (frames, accepted) = mpsc::channel(STREAMS_WAITING);
@@ -367,10 +367,10 @@ impl Node {
         drop(advisors);
         tokio::spawn(inbox.serve(service.clone()));
         let mut options = reception::Options::new(members.source());
-        issuer.terminator().follow(service.imported_certificate());
-        issuer.terminator().follow_ring(service.failover_state());
+        terminator.follow(service.imported_certificate());
+        terminator.follow_ring(service.failover_state());
         service.failover_state().await_store();
-        options.tls = Some(issuer.terminator().clone());
+        options.tls = Some(terminator);
         options.zmq = config.zmq;
         options.zre = channels.zre.as_ref().map(|channels| channels.heard.clone());
         let stop_http = serve_http(listeners, &service, options, &frames, &udp);
@@ -448,6 +448,7 @@ impl Node {
             address_file: process.options.address_file.clone(),
             has_mdns: node.config.mdns,
             credential: node.owner.changes(),
+            issuer: node.issuer.clone(),
         };
         let upkeep = host.start(node.service.clone(), &node.handle);
         let result = node.serve(process, signals).await;

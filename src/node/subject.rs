@@ -10,20 +10,10 @@ use roundel_config::Config;
 use roundel_proto::mdns::{RING_NAME, host_label};
 use roundel_runtime::certificate::Issuer;
 use roundel_runtime::interface::{self, Interface};
-use roundel_security::certificate::Subject;
-use roundel_security::identity::Identity;
+use roundel_runtime::tls::{Terminator, TlsError};
+use roundel_security::identity::{Identity, Signer};
+use roundel_service::certificate::{HOME_DOMAINS, Subject};
 
-/// Domains that home routers append to device names, and under which nobody can register a name.
-const HOME_DOMAINS: [&str; 8] = [
-    "fritz.box",
-    "home",
-    "home.arpa",
-    "internal",
-    "lan",
-    "local",
-    "localdomain",
-    "speedport.ip",
-];
 /// Second-level labels under which country registries sell names, as in `co.uk`.
 const REGISTRIES: [&str; 8] = ["ac", "co", "com", "edu", "gov", "net", "or", "org"];
 
@@ -31,24 +21,27 @@ const REGISTRIES: [&str; 8] = ["ac", "co", "com", "edu", "gov", "net", "or", "or
 /// flight.
 const NAMES_MAX: usize = 32;
 
-/// Creates the certificate issuer of a board that is starting.
+/// Creates the certificate issuer of a board that is starting, and the server side of TLS.
 ///
 /// # Errors
 /// [`RunError::Tls`] for a key that rustls does not accept.
-pub(super) fn issuer(start: &Start, config: &Config, name: &Name) -> Result<Issuer, RunError> {
+pub(super) fn tls(
+    start: &Start,
+    config: &Config,
+    name: &Name,
+) -> Result<(Issuer, Terminator), RunError> {
+    let hosts = hosts(config, name).into_iter().take(NAMES_MAX);
     let subject = Subject {
         name: name.to_string(),
-        hosts: hosts(config, name).into_iter().take(NAMES_MAX).collect(),
-        addresses: addresses(config, &interface::list().unwrap_or_default()),
+        hosts: hosts.map(|it| it.to_ascii_lowercase()).collect(),
     };
+    let addresses = addresses(config, &interface::list().unwrap_or_default());
     let identity =
         Identity::from_pkcs8(&start.document).expect("the same document was read before");
-    let directory = start.directory.path();
-    Ok(Issuer::new(
-        (identity, &start.document),
-        directory,
-        subject,
-    )?)
+    let key = (identity.id(), &start.document[..]);
+    let issuer = Issuer::new(key, start.directory.path(), subject, addresses);
+    let issuer = issuer.map_err(TlsError::from)?;
+    Ok((issuer.clone(), Terminator::new(&start.document, issuer)?))
 }
 
 /// Returns the host names that the board accepts. The certificate lists the first [`NAMES_MAX`].
@@ -114,8 +107,8 @@ fn search_domains(settings: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns the addresses at which the board serves. IPv6 link-local ones cannot appear in a
-/// certificate.
+/// Returns the addresses at which the board serves. IPv6 link-local ones enter a certificate
+/// only when a client uses them, which few can.
 pub(super) fn addresses(config: &Config, interfaces: &[Interface]) -> BTreeSet<IpAddr> {
     let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
     if let Some(address) = config.bind_addr.filter(|address| !address.is_unspecified()) {

@@ -1,8 +1,10 @@
-//! The board's TLS certificate on disk. Clients that have accepted it refuse any other, so it is
-//! reissued only when a client uses a name or an address of the board that it lacks.
+//! The board's TLS certificates, which are all for its identity key. A browser that has accepted
+//! one refuses any other, so each is stored, and reissued only when a client uses a host that it
+//! lacks, or when the ring has another authority.
 //!
 //! ```text
-//! certificate.der   X.509, self-signed by identity.pk8
+//! certificates      SHA-256 of the board's id and the rest ‖ `State` in postcard
+//! certificate.der   the self-signed certificate of 583784b, which is only read
 //! ```
 
 use std::collections::BTreeSet;
@@ -10,159 +12,294 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use serde::{Deserialize, Serialize};
+use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage};
+use zeroize::Zeroizing;
+
 use super::datadir::write_atomically;
-use super::tls::{Terminator, TlsError};
 use roundel_base::endpoint::IpAddr;
+use roundel_base::id::Id;
 use roundel_base::sync::lock;
-use roundel_security::certificate::{self, SERIAL_BYTES, Subject};
-use roundel_security::identity::Identity;
+use roundel_service::certificate::{Authority, IssueError, Subject, is_local, issue};
 
-/// Maximum size of a certificate with all its names.
-const CERTIFICATE_BYTES_MAX: u64 = 64 * 1_024;
+/// Maximum size of a file with certificates.
+const FILE_BYTES_MAX: u64 = 256 * 1_024;
+/// A certificate with this many hosts drops those that the board no longer has.
+const HOSTS_MAX: usize = 96;
 
-/// Issues the certificates of one board, and presents the latest to TLS clients.
-pub struct Issuer {
-    names: Arc<Mutex<Names>>,
-    terminator: Terminator,
+/// Issues the certificates of one board. Clones share them.
+#[derive(Clone)]
+pub struct Issuer(Arc<Mutex<Certificates>>);
+
+/// The certificate for a connection.
+pub struct Presented {
+    /// The certificate in DER.
+    pub der: Vec<u8>,
+    /// The id of the authority that has signed it.
+    pub signer: Option<String>,
 }
 
-struct Names {
-    identity: Identity,
+struct Certificates {
+    id: Id,
+    /// The identity key in PKCS#8.
+    document: Zeroizing<Vec<u8>>,
     path: PathBuf,
-    /// The names that the board has now.
+    /// The board's name and its DNS names.
     subject: Subject,
-    certificate: Vec<u8>,
+    addresses: BTreeSet<IpAddr>,
+    state: State,
 }
 
-impl Names {
-    fn renew_for(&mut self, name: Option<&str>, local: IpAddr) -> Option<Vec<u8>> {
-        let is_own = match name {
-            Some(name) => self
-                .subject
-                .hosts
-                .iter()
-                .any(|it| it.eq_ignore_ascii_case(name)),
-            None => self.subject.addresses.contains(&local),
-        };
-        (is_own && !certificate::lists(&self.certificate, name, local)).then(|| {
-            self.certificate = issue(&self.identity, &self.subject, &self.path);
-            self.certificate.clone()
-        })
-    }
+#[derive(Serialize, Deserialize)]
+struct State {
+    /// Signs while the ring has no authority.
+    own: Authority,
+    /// Other boards have the key of `own`.
+    is_shared: bool,
+    /// The certificate of 583784b, for as long as the ring keeps it.
+    old: Option<Vec<u8>>,
+    /// For local names and private addresses.
+    local: Leaf,
+    /// Self-signed, for the hosts that no authority may sign for.
+    public: Leaf,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Leaf {
+    hosts: BTreeSet<String>,
+    signer: Option<String>,
+    der: Vec<u8>,
 }
 
 impl Issuer {
-    /// Loads the board's certificate from the data directory, or issues one. `document` is the
+    /// Loads the board's certificates from the data directory, or issues one. `document` is the
     /// board's key in PKCS#8.
     ///
     /// # Errors
-    /// [`TlsError`]. An unwritable directory is not an error: the next start issues another
+    /// [`IssueError`]. An unwritable directory is not an error: the next start issues another
     /// certificate.
     pub fn new(
-        (identity, document): (Identity, &[u8]),
+        (id, document): (Id, &[u8]),
         directory: &Path,
         subject: Subject,
-    ) -> Result<Self, TlsError> {
-        let path = directory.join("certificate.der");
-        let stored = read(&path).filter(|it| certificate::is_signed_by(it, &identity));
-        let certificate = stored.unwrap_or_else(|| issue(&identity, &subject, &path));
-        let terminator = Terminator::new(document, certificate.clone())?;
-        let names = Arc::new(Mutex::new(Names {
-            identity,
+        addresses: BTreeSet<IpAddr>,
+    ) -> Result<Self, IssueError> {
+        let path = directory.join("certificates");
+        let state = match read(&path).and_then(|it| State::parse(&id, &it)) {
+            Some(state) => state,
+            None => State {
+                own: Authority::generate()?,
+                is_shared: false,
+                old: read(&directory.join("certificate.der")).filter(|it| is_self_signed(it, &id)),
+                local: Leaf::default(),
+                public: Leaf::default(),
+            },
+        };
+        let mut certificates = Certificates {
+            id,
+            document: Zeroizing::new(document.to_vec()),
             path,
             subject,
-            certificate,
-        }));
-        let shared = names.clone();
-        terminator.renew_with(Box::new(move |name, local| {
-            lock(&shared).renew_for(name, local)
-        }));
-        Ok(Issuer { names, terminator })
-    }
-
-    /// Returns the TLS terminator that presents the current certificate.
-    pub fn terminator(&self) -> &Terminator {
-        &self.terminator
+            addresses,
+            state,
+        };
+        if certificates.state.local.der.is_empty() {
+            let own = certificates.state.own.clone();
+            certificates.renew("localhost", Some(&own))?;
+        }
+        Ok(Issuer(Arc::new(Mutex::new(certificates))))
     }
 
     /// Records the board's addresses, for the next certificate.
-    pub fn set_addresses(&mut self, addresses: BTreeSet<IpAddr>) {
-        lock(&self.names).subject.addresses = addresses;
+    pub fn set_addresses(&self, addresses: BTreeSet<IpAddr>) {
+        lock(&self.0).addresses = addresses;
     }
+
+    /// Returns the certificate for a name or an address. `ring` is the ring's authority, if the
+    /// board knows it.
+    pub fn present(&self, host: &str, ring: Option<&Authority>) -> Presented {
+        lock(&self.0).present(&host.to_ascii_lowercase(), ring)
+    }
+
+    /// Returns a certificate for a client that looks only at its key.
+    pub(crate) fn any(&self) -> Vec<u8> {
+        lock(&self.0).state.local.der.clone()
+    }
+
+    /// Returns the certificate of 583784b, if the board still presents it.
+    pub fn old(&self) -> Option<Vec<u8>> {
+        lock(&self.0).state.old.clone()
+    }
+
+    /// Returns an authority whose key no other board has had.
+    pub fn share_authority(&self) -> Option<Authority> {
+        let mut certificates = lock(&self.0);
+        if certificates.state.is_shared {
+            certificates.state.own = Authority::generate().ok()?;
+        }
+        certificates.state.is_shared = true;
+        match certificates.save() {
+            true => Some(certificates.state.own.clone()),
+            // After a restart, the board would share the stored one again.
+            false => Authority::generate().ok(),
+        }
+    }
+}
+
+impl Certificates {
+    fn present(&mut self, host: &str, ring: Option<&Authority>) -> Presented {
+        if ring.is_some_and(|it| !it.keeps(&self.id)) && self.state.old.take().is_some() {
+            self.save();
+        }
+        // A client can send any name, but can only connect to an address that the board has.
+        let is_own = host.parse::<IpAddr>().is_ok() || self.subject.hosts.contains(host);
+        let host = if is_own { host } else { "localhost" };
+        if let Some(old) = self.state.old.as_ref().filter(|it| lists(it, host)) {
+            let (der, signer) = (old.clone(), None);
+            return Presented { der, signer };
+        }
+        let ring = ring.filter(|_| is_local(host));
+        let leaf = self.state.leaf(is_local(host));
+        // A board that is starting does not know the ring's authority yet, and keeps its signature.
+        let is_outdated = ring.is_some_and(|it| leaf.signer.as_ref() != Some(&it.id));
+        if is_outdated || !leaf.hosts.contains(host) {
+            let own = self.state.own.clone();
+            let signer = is_local(host).then(|| ring.unwrap_or(&own));
+            if let Err(error) = self.renew(host, signer) {
+                tracing::debug!(%error, "cannot issue a certificate");
+            }
+        }
+        let is_usual = is_local(host) || self.state.public.der.is_empty();
+        let leaf = self.state.leaf(is_usual);
+        Presented {
+            der: leaf.der.clone(),
+            signer: leaf.signer.clone(),
+        }
+    }
+
+    fn renew(&mut self, host: &str, signer: Option<&Authority>) -> Result<(), IssueError> {
+        let mut subject = self.subject.clone();
+        let addresses = self.addresses.iter().map(IpAddr::to_string);
+        subject.hosts.extend(addresses.chain([host.to_owned()]));
+        let leaf = self.state.leaf(signer.is_some());
+        // Otherwise two addresses that come and go would replace each other's certificate.
+        if leaf.hosts.len() < HOSTS_MAX {
+            subject.hosts.extend(leaf.hosts.iter().cloned());
+        }
+        let mut serial = [0; 16];
+        getrandom::fill(&mut serial).map_err(|_| IssueError::RingUnspecified)?;
+        *leaf = Leaf {
+            der: issue(&self.document, &subject, signer, serial)?,
+            signer: signer.map(|it| it.id.clone()),
+            hosts: subject.hosts,
+        };
+        self.save();
+        Ok(())
+    }
+
+    fn save(&self) -> bool {
+        let body = postcard::to_vec(&self.state).expect("texts and bytes can be encoded");
+        let bytes = [checksum(&self.id, &body).as_bytes(), &body[..]].concat();
+        let saved = write_atomically(&self.path, &bytes);
+        saved
+            .inspect_err(|error| tracing::debug!(%error, "cannot save the certificates"))
+            .is_ok()
+    }
+}
+
+impl State {
+    /// Returns `None` for a damaged file, and for that of the board from which a card was cloned.
+    fn parse(id: &Id, bytes: &[u8]) -> Option<Self> {
+        let (sum, body) = bytes.split_at_checked(Id::BYTES)?;
+        (sum == checksum(id, body).as_bytes()).then(|| postcard::from_bytes(body).ok())?
+    }
+
+    fn leaf(&mut self, is_local: bool) -> &mut Leaf {
+        match is_local {
+            true => &mut self.local,
+            false => &mut self.public,
+        }
+    }
+}
+
+fn checksum(id: &Id, body: &[u8]) -> Id {
+    Id::of(&[id.as_bytes(), body].concat())
 }
 
 fn read(path: &Path) -> Option<Vec<u8>> {
-    let size = fs::metadata(path).ok()?.len();
-    if size > CERTIFICATE_BYTES_MAX {
-        return None;
-    }
-    fs::read(path).ok()
+    (fs::metadata(path).ok()?.len() <= FILE_BYTES_MAX).then(|| fs::read(path).ok())?
 }
 
-fn issue(identity: &Identity, subject: &Subject, path: &Path) -> Vec<u8> {
-    let mut serial = [0; SERIAL_BYTES];
-    // Without entropy the serial number repeats. At worst a browser complains about that.
-    if let Err(error) = getrandom::fill(&mut serial) {
-        tracing::debug!(%error, "cannot generate a random serial number");
-    }
-    let der = certificate::make(identity, subject, serial);
-    if let Err(error) = write_atomically(path, &der) {
-        tracing::debug!(%error, "cannot save the certificate");
-    }
-    der
+fn is_self_signed(der: &[u8], id: &Id) -> bool {
+    let der = CertificateDer::from(der);
+    let anchors = Vec::from_iter(webpki::anchor_from_trusted_cert(&der));
+    EndEntityCert::try_from(&der).is_ok_and(|it| {
+        let (algorithms, usage) = (ALL_VERIFICATION_ALGS, KeyUsage::server_auth());
+        let time = UnixTime::now();
+        let path = it.verify_for_usage(algorithms, &anchors, &[], time, usage, None, None);
+        path.is_ok() && Id::of(&it.subject_public_key_info()) == *id
+    })
+}
+
+fn lists(der: &[u8], host: &str) -> bool {
+    let der = CertificateDer::from(der);
+    let both = EndEntityCert::try_from(&der)
+        .ok()
+        .zip(ServerName::try_from(host).ok());
+    both.is_some_and(|(it, name)| it.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use roundel_security::identity::{Identity, Signer};
 
-    fn subject(address: &str) -> Subject {
-        Subject {
+    fn issuer(document: &[u8], directory: &Path) -> Issuer {
+        let id = Identity::from_pkcs8(document).unwrap().id();
+        let subject = Subject {
             name: "attic".into(),
-            hosts: ["localhost".into()].into(),
-            addresses: [address.parse().unwrap()].into(),
-        }
-    }
-
-    fn issuer(document: &[u8], directory: &Path, address: &str) -> Issuer {
-        let identity = Identity::from_pkcs8(document).unwrap();
-        Issuer::new((identity, document), directory, subject(address)).unwrap()
+            hosts: ["localhost".into(), "attic".into()].into(),
+        };
+        let addresses = ["10.0.0.1", "2001:db8::1"].map(|it| it.parse().unwrap());
+        Issuer::new((id, document), directory, subject, addresses.into()).unwrap()
     }
 
     #[test]
-    fn certificate_is_reused_until_the_key_changes_or_a_client_uses_a_new_address() {
-        let temp = tempfile::tempdir().unwrap();
-        let path = temp.path().join("certificate.der");
-        let document = Identity::generate().unwrap();
-        let mut first = issuer(&document, temp.path(), "192.0.2.1");
-        let stored = fs::read(&path).unwrap();
-        let [old, new, foreign] =
-            ["192.0.2.1", "2001:db8::1", "192.0.2.9"].map(|it| it.parse().unwrap());
-        first.set_addresses([old, new].into());
-        issuer(&document, temp.path(), "169.254.1.1");
-        for (name, local) in [
-            (None, old),
-            (Some("LOCALHOST"), new),
-            (Some("other"), new),
-            (None, foreign),
-        ] {
-            assert_eq!(lock(&first.names).renew_for(name, local), None);
+    fn certificate_changes_only_for_a_new_address_or_authority() {
+        let (temp, document) = (tempfile::tempdir().unwrap(), Identity::generate().unwrap());
+        let board = issuer(&document, temp.path());
+        let first = board.present("10.0.0.1", None).der;
+        let public = board.present("2001:db8::1", None);
+        assert!(public.signer.is_none() && lists(&public.der, "attic"));
+        let shared = board.share_authority().unwrap();
+        let board = issuer(&document, temp.path());
+        for host in ["10.0.0.1", "LOCALHOST", "foreign.local"] {
+            assert_eq!(board.present(host, Some(&shared)).der, first);
         }
-        assert_eq!(fs::read(&path).unwrap(), stored);
-        lock(&first.names).renew_for(None, new).unwrap();
-        assert_eq!(lock(&first.names).renew_for(None, new), None);
-        let moved = fs::read(&path).unwrap();
-        assert_ne!(moved, stored);
-        issuer(&document, temp.path(), "192.0.2.2");
-        assert_eq!(fs::read(&path).unwrap(), moved);
-        issuer(&Identity::generate().unwrap(), temp.path(), "192.0.2.2");
-        let other = fs::read(&path).unwrap();
-        assert_ne!(other, moved);
-        fs::write(&path, &other[..50]).unwrap();
-        issuer(&document, temp.path(), "192.0.2.2");
-        assert!(
-            fs::read(&path).unwrap().len() > 50,
-            "a damaged one is replaced"
+        let next = board.share_authority().unwrap();
+        assert_ne!(next.id, shared.id);
+        assert_eq!(board.present("attic", Some(&next)).der, public.der);
+        assert_eq!(
+            board.present("10.0.0.1", Some(&next)).signer.unwrap(),
+            next.id
         );
+        let moved = board.present("192.168.1.7", Some(&next)).der;
+        assert!(lists(&moved, "192.168.1.7") && lists(&moved, "10.0.0.1"));
+        let restarted = issuer(&document, temp.path());
+        assert_eq!(restarted.present("192.168.1.7", None).der, moved);
+    }
+
+    #[test]
+    fn damaged_or_cloned_file_is_replaced() {
+        let (temp, document) = (tempfile::tempdir().unwrap(), Identity::generate().unwrap());
+        let signer = |key| issuer(key, temp.path()).present("localhost", None).signer;
+        let (first, path) = (signer(&document), temp.path().join("certificates"));
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[100] ^= 1;
+        fs::write(&path, bytes).unwrap();
+        let (second, clone) = (signer(&document), Identity::generate().unwrap());
+        assert_ne!(second, first);
+        assert_ne!(signer(&clone), second);
     }
 }

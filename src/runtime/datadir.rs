@@ -13,7 +13,7 @@
 //! loss             present while the store reports lost records
 //! others           present while other boards store replicas
 //! store/           the on-disk store
-//! certificate.der  the certificate presented to TLS clients
+//! certificates     those presented to TLS clients; 583784b has certificate.der
 //! ```
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};

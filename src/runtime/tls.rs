@@ -1,8 +1,8 @@
-//! TLS for the board's port and for the command line. Keys are pinned; names are ignored.
+//! TLS for the board's port and for the command line.
 //!
 //! A board authenticates with its identity key: the SHA-256 of the certificate's public key is the
-//! board's id (`security/certificate.rs`). A client must know that id in advance ([`Pin`]); there
-//! are no certificate authorities and no trust on first use. The command line uses only TLS
+//! board's id. The command line must know that id in advance ([`Pin`]), and ignores names. Other
+//! clients verify the certificate with the ring's authority. The command line uses only TLS
 //! 1.3. The port also accepts 1.2, with ECDHE and an AEAD cipher, because Windows 10 has no more.
 //! Sessions are not resumed, so no state is kept for a disconnected client. On a CPU without AES
 //! instructions ChaCha20 is preferred, which is several times faster there.
@@ -37,9 +37,10 @@ use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::sync::{read_lock, write_lock};
 use roundel_security::cipher::has_aes_instructions;
-use roundel_service::certificate::Imported;
+use roundel_service::certificate::{Imported, IssueError};
 use roundel_service::failover::FailoverState;
 
+use super::certificate::Issuer;
 use super::opening::Opened;
 
 /// The first byte of a TLS record that carries a handshake (RFC 8446 §5.1).
@@ -62,6 +63,12 @@ const HTTP2: &[u8] = b"h2";
 #[error("cannot set up TLS: {0}")]
 pub struct TlsError(#[from] rustls::Error);
 
+impl From<IssueError> for TlsError {
+    fn from(error: IssueError) -> Self {
+        TlsError(rustls::Error::General(error.to_string()))
+    }
+}
+
 /// The server side of TLS on a board. Clones share the certificate.
 #[derive(Clone)]
 pub struct Terminator {
@@ -69,15 +76,11 @@ pub struct Terminator {
     own: Arc<ServerIdentity>,
 }
 
-/// Issues a certificate if the current one lacks a name, or else an address, that the board has.
-type Renewal = Box<dyn Fn(Option<&str>, IpAddr) -> Option<Vec<u8>> + Send + Sync>;
-
 struct ServerIdentity {
     key: Arc<dyn rustls::sign::SigningKey>,
-    certified: RwLock<Arc<CertifiedKey>>,
+    issuer: Issuer,
     imported: OnceLock<Arc<Imported>>,
     ring: OnceLock<Arc<FailoverState>>,
-    renewal: OnceLock<Renewal>,
 }
 
 /// Chooses the certificate for a connection to this address.
@@ -91,6 +94,8 @@ pub(crate) struct RingChoice {
     name: Option<String>,
     local: IpAddr,
     presented: Option<Arc<CertifiedKey>>,
+    /// The authority that has signed the board's certificate, if the connection has got that.
+    signer: Option<String>,
 }
 
 impl RingChoice {
@@ -99,7 +104,10 @@ impl RingChoice {
         let presented = self.presented.as_ref().map(|it| &it.cert);
         loop {
             let current = self.ring.certificate_for(self.name.as_deref(), self.local);
-            if current.as_ref().map(|it| &it.cert) != presented {
+            let is_replaced = |id: &String| self.ring.authority().is_some_and(|it| it.id != *id);
+            if current.as_ref().map(|it| &it.cert) != presented
+                || self.signer.as_ref().is_some_and(is_replaced)
+            {
                 return;
             }
             self.ring.certificate_changed().await;
@@ -114,30 +122,23 @@ impl std::fmt::Debug for Resolver {
 }
 
 impl Terminator {
-    /// Creates a terminator from the identity key, as a PKCS#8 document, and its certificate.
+    /// Creates a terminator from the identity key, as a PKCS#8 document, and its issuer.
     ///
     /// # Errors
     /// [`TlsError`].
-    pub fn new(document: &[u8], certificate: Vec<u8>) -> Result<Self, TlsError> {
+    pub fn new(document: &[u8], issuer: Issuer) -> Result<Self, TlsError> {
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(document));
         let key = ring::sign::any_ecdsa_type(&key)?;
         let own = Arc::new(ServerIdentity {
-            certified: RwLock::new(certified(&key, certificate)),
+            issuer,
             imported: OnceLock::new(),
             ring: OnceLock::new(),
-            renewal: OnceLock::new(),
             key,
         });
         Ok(Terminator {
             config: Arc::new(server_config(own.clone(), has_aes_instructions())?),
             own,
         })
-    }
-
-    /// Replaces the certificate for new connections. It must be for the same key.
-    pub fn set_certificate(&self, certificate: Vec<u8>) {
-        let certified = certified(&self.own.key, certificate);
-        *write_lock(&self.own.certified) = certified;
     }
 
     /// Presents the owner's certificate for its names, whenever there is one.
@@ -150,10 +151,6 @@ impl Terminator {
     #[doc(hidden)]
     pub fn follow_ring(&self, ring: &Arc<FailoverState>) {
         self.own.ring.get_or_init(|| ring.clone());
-    }
-
-    pub(crate) fn renew_with(&self, renewal: Renewal) {
-        self.own.renewal.get_or_init(|| renewal);
     }
 
     /// Performs the handshake. The caller applies the timeout.
@@ -185,24 +182,28 @@ impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let (Resolver(own, local, choice), name) = (self, hello.server_name());
         // The command line of every release sends no name, and offers only this scheme.
-        if name.is_some() || hello.signature_schemes() != [SignatureScheme::ECDSA_NISTP256_SHA256] {
-            if let Some(chain) = name.and_then(|it| own.imported.get()?.for_host(it)) {
-                return Some(chain.certified().clone());
-            }
-            let choose = |ring: &Arc<FailoverState>| RingChoice {
+        if name.is_none() && hello.signature_schemes() == [SignatureScheme::ECDSA_NISTP256_SHA256] {
+            return Some(certified(&own.key, own.issuer.any()));
+        }
+        if let Some(chain) = name.and_then(|it| own.imported.get()?.for_host(it)) {
+            return Some(chain.certified().clone());
+        }
+        let ring = own.ring.get();
+        let shared = ring.and_then(|it| it.certificate_for(name, *local));
+        let board = shared.is_none().then(|| {
+            let host = name.map_or_else(|| local.to_string(), str::to_owned);
+            (own.issuer).present(&host, ring.and_then(|it| it.authority()).as_ref())
+        });
+        if let Some(ring) = ring {
+            choice.get_or_init(|| RingChoice {
                 ring: ring.clone(),
                 name: name.map(str::to_owned),
                 local: *local,
-                presented: ring.certificate_for(name, *local),
-            };
-            let choice = own.ring.get().map(|it| choice.get_or_init(|| choose(it)));
-            if let Some(ring) = choice.and_then(|it| it.presented.clone()) {
-                return Some(ring);
-            } else if let Some(renewed) = own.renewal.get().and_then(|it| it(name, *local)) {
-                *write_lock(&own.certified) = certified(&own.key, renewed);
-            }
+                presented: shared.clone(),
+                signer: board.as_ref().and_then(|it| it.signer.clone()),
+            });
         }
-        Some(read_lock(&own.certified).clone())
+        shared.or_else(|| Some(certified(&own.key, board?.der)))
     }
 }
 
@@ -506,7 +507,6 @@ mod tests {
     use rustls::server::ServerConnection;
 
     use super::*;
-    use roundel_security::certificate::{self, SERIAL_BYTES, Subject};
     use roundel_security::identity::{Identity, Signer};
 
     const CHACHA: CipherSuite = CipherSuite::TLS13_CHACHA20_POLY1305_SHA256;
@@ -518,13 +518,10 @@ mod tests {
     fn negotiated(board_has_aes: bool, offered: [CipherSuite; 2]) -> Option<CipherSuite> {
         let document = Identity::generate().unwrap();
         let identity = Identity::from_pkcs8(&document).unwrap();
-        let subject = Subject {
-            name: "board".into(),
-            hosts: [].into(),
-            addresses: ["192.0.2.1".parse().unwrap()].into(),
-        };
-        let der = certificate::make(&identity, &subject, [1; SERIAL_BYTES]);
-        let terminator = Terminator::new(&document, der).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let key = (identity.id(), &document[..]);
+        let issuer = Issuer::new(key, directory.path(), Default::default(), [].into());
+        let terminator = Terminator::new(&document, issuer.unwrap()).unwrap();
         let config = server_config(terminator.own, board_has_aes).unwrap();
         let mut board = ServerConnection::new(Arc::new(config)).unwrap();
 

@@ -1,7 +1,6 @@
 //! L1: cryptographic primitives, wrapped so that the state machines use typed values rather than a
 //! particular library.
 
-pub mod certificate;
 pub mod cipher;
 pub mod hex;
 pub mod hkdf;

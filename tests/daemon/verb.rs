@@ -81,6 +81,7 @@ const COMMANDS: &[(&str, Outcome)] = &[
     ("rm ring:saved/backup.jsonl", Outcome::Prints),
     ("undo ring:saved --yes", Outcome::Prints),
     ("key s3", Outcome::Prints),
+    ("certificate authority", Outcome::PrintsOrFails),
     ("certificate show", Outcome::PrintsOrFails),
     ("status", Outcome::Prints),
     ("check --now", Outcome::Prints),

@@ -44,7 +44,7 @@ const KINDS: [&str; 18] = [
     "identity.pk8",
     "keyring",
     "counters",
-    "certificate.der",
+    "certificates",
     "lock",
 ];
 /// More than a block of a table, so that damage to one value leaves the others verifiable.

@@ -293,6 +293,7 @@ fn restic(key: &Value, arguments: &[&str]) -> (bool, String) {
         &format!("s3:{}/backup", text("endpoint")),
     ]);
     command
+        .envs(key["ca_file"].as_str().map(|it| ("SSL_CERT_FILE", it)))
         .env("AWS_ACCESS_KEY_ID", text("access_key"))
         .env("AWS_SECRET_ACCESS_KEY", text("secret_key"));
     let output = command

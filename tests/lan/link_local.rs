@@ -100,7 +100,7 @@ fn login_and_files_follow_the_addresses_that_a_board_reports() {
         r#"printf 12345 >a; roundel cp a ring:box/a --key data1/cluster.key --node fe80::1%eth0
         roundel login --key data1/cluster.key --node fe80::1%eth0
         test "$(grep -c 'fe80::.%' roundel/login.json)" = 3
-        roundel key s3 --name laptop --bucket box | grep -F 'http://[fe80::1%25eth0]:38400'"#,
+        roundel key s3 --name laptop --bucket box | grep -F 'https://[fe80::1%25eth0]:38400'"#,
     );
     nodes[0].kill();
     run_on_laptop(

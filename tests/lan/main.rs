@@ -4,6 +4,7 @@
 
 mod access;
 mod audit;
+mod authority;
 mod automation;
 mod backup;
 mod campaign;

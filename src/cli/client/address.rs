@@ -58,23 +58,29 @@ pub(crate) async fn of_ring_or(client: &mut Client, board: SocketAddr) -> String
     zone::in_url(board)
 }
 
+/// Returns the address at which other machines reach the client's board.
+pub(crate) async fn of_board(client: &mut Client) -> Result<SocketAddr, Failure> {
+    let address = client.address();
+    if !address.ip().is_loopback() {
+        return Ok(address);
+    }
+    let node: NodeState = client.call_as("get_node_state", &json!({})).await?;
+    Ok(shape::endpoint(node.addr.as_deref(), node.port).unwrap_or(address))
+}
+
 /// Returns the host and port at which other machines reach the ring.
 pub(crate) async fn for_others(client: &mut Client) -> Result<String, Failure> {
-    let mut address = client.address();
-    if address.ip().is_loopback() {
-        let node: NodeState = client.call_as("get_node_state", &json!({})).await?;
-        address = shape::endpoint(node.addr.as_deref(), node.port).unwrap_or(address);
-    }
+    let address = of_board(client).await?;
     Ok(of_ring_or(client, address).await)
 }
 
-/// Returns the start of a ring's URLs. A private ring serves other machines only over TLS.
-pub(crate) fn origin(address: &str, is_private: bool) -> String {
+/// Returns the start of a ring's URLs. Only public data, and loopback, need no TLS.
+pub(crate) fn origin(address: &str, needs_tls: bool) -> String {
     let parsed = address.parse::<SocketAddr>().ok();
     let is_local = parsed.is_some_and(|it| it.ip().to_canonical().is_loopback());
     let address = parsed.map_or_else(|| address.to_owned(), zone::in_url);
     format!(
         "http{}://{address}",
-        if is_private && !is_local { "s" } else { "" }
+        if needs_tls && !is_local { "s" } else { "" }
     )
 }

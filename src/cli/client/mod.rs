@@ -6,11 +6,13 @@
 //! | [`rpc`], [`tls`], [`credential`] | JSON-RPC over HTTP; TLS; authentication |
 //! | [`fleet`], `feed` | failover to another board of the ring; the changes of a watch |
 //! | `login`, `sudo` | the stored boards and token; the account that they are stored for |
+//! | `authority`, `proof` | the ring's certificate authority; the board that may get a token |
 //! | `zone` | the interfaces of link-local IPv6 addresses |
 //! | [`shape`], [`pages`] | the types of results; pagination |
 
 pub(crate) mod address;
 pub mod args;
+pub(crate) mod authority;
 pub mod credential;
 pub(crate) mod feed;
 pub mod fleet;

@@ -1,7 +1,7 @@
 //! `roundel key s3`: creates, lists and removes the keys of S3 clients.
 //!
 //! Without `--json`, a shell can evaluate whatever is written to a pipe: every line is an `export`
-//! with a quoted value, or a comment.
+//! with a quoted value, an `unset` or a comment.
 
 use std::io::Write;
 
@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::client::address;
 use crate::client::args::ClientArgs;
+use crate::client::authority::Authority;
 use crate::client::rpc::Client;
 use crate::client::shape::ClusterState;
 use crate::client::target;
@@ -19,17 +20,20 @@ use crate::output::out::{Out, escaped, note, table};
 
 /// The region that clients are given. Boards accept any.
 const REGION: &str = "roundel";
-/// The access key and the secret key of a ring without a confirmed cluster key.
+/// The access key and the secret key of an open ring.
 const WELL_KNOWN: &str = "roundel";
-
 /// The same for restoring from the only board that is left.
 const WELL_KNOWN_RESTORE: &str = "roundel-restore";
+/// The variables that name a file of trusted authorities: for Go and OpenSSL, for boto3, and for
+/// curl. `AWS_CA_BUNDLE` is not among them, because rclone does not start while that is set.
+const TRUST_VARIABLES: [&str; 3] = ["SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"];
 
 /// Arguments of `roundel key s3`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Prints shell commands that set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_DEFAULT_REGION and \
-AWS_ENDPOINT_URL. The secret is shown only once. Requires admin access: run it on a board, or add \
+AWS_ENDPOINT_URL. For an https endpoint they also make programs trust the ring's certificate \
+authority. The secret is shown only once. Requires admin access: run it on a board, or add \
 --key FILE. The key is also a login for the network drive.
 
 Example:
@@ -120,32 +124,34 @@ async fn backups_of(client: &mut Client, access_key: &str) -> Vec<String> {
 
 async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
     let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-    let pair = match state.cluster.access.as_deref() {
-        Some(access @ ("open" | "provisional")) => {
+    let is_open = state.cluster.access.as_deref() == Some("open");
+    // This address has just worked from here, which the one that the board announces may not.
+    let board = client.address();
+    let host = match args.restore {
+        true => board.to_string(),
+        false => address::of_ring_or(client, board).await,
+    };
+    let mut endpoint = address::origin(&host, !is_open);
+    let (pair, authority) = match is_open {
+        true => {
             check_support(client).await?;
-            match args.restore {
-                true => Pair {
-                    access_key: WELL_KNOWN_RESTORE.to_owned(),
-                    secret_key: WELL_KNOWN_RESTORE.to_owned(),
-                },
-                false => well_known_pair(access, args),
-            }
+            (well_known_pair(args), None)
         }
-        _ => {
-            let mut params = match args.restore {
-                true => json!({"scope": "read", "restore": true}),
-                false => json!({"scope": args.scope}),
-            };
-            for (member, value) in [("bucket", &args.bucket), ("name", &args.name)] {
-                if let Some(value) = value {
-                    params[member] = value.as_str().into();
-                }
-            }
+        false => {
             let mut client = client.confidential().await?;
-            let pair = client.call_as("_make_s3_key", &params).await;
-            pair.map_err(failure_of)?
+            let pair = make_pair(&mut client, args).await?;
+            match endpoint.starts_with("https:") {
+                true => (pair, Authority::fetch(&mut client, &host).await?),
+                false => (pair, None),
+            }
         }
     };
+    let trusted = authority.map(|it| it.save()).transpose()?;
+    let trusted = trusted.as_ref().map(|it| it.to_string_lossy());
+    if trusted.is_none() && endpoint.starts_with("https:") {
+        endpoint = address::origin(&host, state.cluster.private);
+        note("this board's release has no certificate authority; update it, and run this again");
+    }
     if args.restore {
         note(
             "listings with this key may omit files that only the offline boards have. Use it to \
@@ -155,23 +161,10 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
     if let (Some(bucket), "write", false) = (&args.bucket, &*args.scope, args.restore) {
         recommend_history(client, bucket).await;
     }
-    // This address has just worked from here, which the one that the board announces may not.
-    let board = client.address();
-    let host = match args.restore {
-        true => board.to_string(),
-        false => address::of_ring_or(client, board).await,
-    };
-    let endpoint = address::origin(&host, state.cluster.private);
-    if endpoint.starts_with("https:") {
-        note(
-            "the ring is private, so S3 needs TLS; the board's certificate is self-signed, and \
-             your S3 client must be told to accept it",
-        );
-    }
     if args.client.json {
         let all = json!({
             "access_key": pair.access_key, "secret_key": pair.secret_key, "region": REGION,
-            "endpoint": endpoint,
+            "endpoint": endpoint, "ca_file": trusted,
         });
         return Ok(writeln!(out, "{all}")?);
     }
@@ -183,7 +176,27 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
     ] {
         writeln!(out, "export {variable}={}", quoted(value))?;
     }
+    if let Some(path) = trusted {
+        for variable in TRUST_VARIABLES {
+            writeln!(out, "export {variable}={}", quoted(&path))?;
+        }
+        writeln!(out, "unset AWS_CA_BUNDLE")?;
+    }
     Ok(())
+}
+
+async fn make_pair(client: &mut Client, args: &Args) -> Result<Pair, Failure> {
+    let mut params = match args.restore {
+        true => json!({"scope": "read", "restore": true}),
+        false => json!({"scope": args.scope}),
+    };
+    for (member, value) in [("bucket", &args.bucket), ("name", &args.name)] {
+        if let Some(value) = value {
+            params[member] = value.as_str().into();
+        }
+    }
+    let pair = client.call_as("_make_s3_key", &params).await;
+    pair.map_err(failure_of)
 }
 
 async fn recommend_history(client: &mut Client, bucket: &str) {
@@ -200,21 +213,21 @@ async fn recommend_history(client: &mut Client, bucket: &str) {
     }
 }
 
-fn well_known_pair(access: &str, args: &Args) -> Pair {
-    let end = match access {
-        "open" => "the ring gets a cluster key",
-        _ => "you run `roundel key confirm`",
+fn well_known_pair(args: &Args) -> Pair {
+    let key = match args.restore {
+        true => WELL_KNOWN_RESTORE,
+        false => WELL_KNOWN,
     };
     note(&format!(
-        "this ring has no confirmed cluster key, so anybody on the LAN can use the S3 key \
-         '{WELL_KNOWN}'. It works until {end}; then run `roundel key s3` again"
+        "this ring is open, so anybody on the LAN can use the S3 key '{key}'. It works until the \
+         ring gets a cluster key; then run `roundel key s3` again"
     ));
-    if args.bucket.is_some() || args.scope != "write" {
+    if !args.restore && (args.bucket.is_some() || args.scope != "write") {
         note("--bucket and --scope have no effect until then: this key may write every bucket");
     }
     Pair {
-        access_key: WELL_KNOWN.to_owned(),
-        secret_key: WELL_KNOWN.to_owned(),
+        access_key: key.to_owned(),
+        secret_key: key.to_owned(),
     }
 }
 

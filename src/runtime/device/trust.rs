@@ -181,8 +181,8 @@ mod tests {
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
 
-    use roundel_security::certificate::{self, SERIAL_BYTES, Subject};
     use roundel_security::identity::Identity;
+    use roundel_service::certificate::{Subject, issue};
 
     use super::*;
 
@@ -191,11 +191,9 @@ mod tests {
         let (own, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
         let subject = Subject {
             name: "hub".into(),
-            hosts: [].into(),
-            addresses: ["192.0.2.1".parse().unwrap()].into(),
+            hosts: ["192.0.2.1".into()].into(),
         };
-        let identity = Identity::from_pkcs8(&own).unwrap();
-        let shown = certificate::make(&identity, &subject, [1; SERIAL_BYTES]);
+        let shown = issue(&own, &subject, None, [1; 16]).unwrap();
         let pin = fingerprint(&shown);
         let key = PrivatePkcs8KeyDer::from(if has_key { &own[..] } else { &other[..] });
         let key = ring::sign::any_ecdsa_type(&key.into()).unwrap();

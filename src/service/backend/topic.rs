@@ -17,6 +17,8 @@ pub enum Topic {
     Address = 5,
     /// Says that the ring has an owner, and asks whether the board is ready for a confirmation.
     Ownership = 6,
+    /// Asks for the self-signed certificate that a board still presents.
+    Certificate = 7,
 }
 
 impl Topic {

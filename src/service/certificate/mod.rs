@@ -1,9 +1,10 @@
-//! The TLS certificate that an owner has imported for all boards.
+//! TLS certificates: how they are issued, and the one that an owner has imported for all boards.
 //!
-//! The certificate is a definition. A board presents it to clients that ask for one of its names,
-//! and accepts those names as hosts. All other clients get the board's self-signed certificate.
+//! The imported certificate is a definition. A board presents it to clients that ask for one of its
+//! names, and accepts those names as hosts.
 
 mod chain;
+mod issue;
 
 use std::sync::{Arc, Mutex};
 
@@ -22,6 +23,7 @@ use crate::health::problem::Access;
 use crate::setting::{Setting, Table};
 
 pub use chain::{Chain, ChainError};
+pub use issue::{Authority, HOME_DOMAINS, IssueError, Subject, is_local, issue};
 
 /// The limit on the text of a chain and its key, which leaves room for escaping it as JSON.
 pub const PEM_BYTES_MAX: usize = limit::DEFINITION_BYTES_MAX * 4 / 5;

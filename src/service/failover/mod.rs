@@ -7,9 +7,11 @@
 //! | `method` | `get_failover` and `set_failover` |
 //! | `address` | chooses the ring's address, and reports its problems |
 //! | `upkeep` | directs the script that holds it, records the holder, and issues the certificate |
+//! | `authority` | the certificate authority, with which clients verify every board |
 //! | `session` | the owner's sessions at the ring's name or address |
 
 mod address;
+mod authority;
 mod method;
 mod session;
 mod setting;
@@ -32,9 +34,11 @@ use roundel_proto::ssdp::link::Prefix;
 
 pub use upkeep::run;
 
-use self::setting::{Automatic, Certificate, Chosen, LocalCertificate, ring_host};
+use self::authority::RingAuthority;
+use self::setting::{Certificate, LocalCertificate, ring_host};
 use crate::Service;
 use crate::Topic;
+use crate::certificate::{Authority, is_local};
 use crate::setting::Setting;
 
 /// The ring's name in mDNS.
@@ -63,6 +67,18 @@ pub trait System: Send + Sync {
     }
     /// Generates a private key, as a PKCS#8 document.
     fn generate_key(&self) -> Option<Vec<u8>>;
+    /// Returns a certificate authority whose key no other board has had.
+    fn share_authority(&self) -> Option<Authority> {
+        None
+    }
+    /// Returns the self-signed certificate of 583784b, if the board still presents it.
+    fn old_certificate(&self) -> Option<Vec<u8>> {
+        None
+    }
+    /// Returns the board's certificate for a name or an address.
+    fn certificate_for(&self, _host: &str, _ring: &Authority) -> Option<Vec<u8>> {
+        None
+    }
     /// Returns the owner's current credential.
     fn credential(&self) -> Option<Credential>;
 }
@@ -72,6 +88,8 @@ pub struct FailoverState {
     program: watch::Receiver<Arc<Program>>,
     system: OnceLock<Box<dyn System>>,
     certified: Mutex<Option<(Version, Arc<CertifiedKey>)>>,
+    /// Held while this board creates an authority.
+    authority_lock: tokio::sync::Mutex<()>,
     search: Mutex<address::Search>,
     sessions: Mutex<session::Sessions>,
     /// The store is not open yet, or there is none.
@@ -88,6 +106,7 @@ impl FailoverState {
             program,
             system: OnceLock::new(),
             certified: Mutex::default(),
+            authority_lock: Default::default(),
             search: Mutex::default(),
             sessions: Mutex::default(),
             lacks_store: AtomicBool::default(),
@@ -98,6 +117,23 @@ impl FailoverState {
 
     fn program(&self) -> Arc<Program> {
         self.program.borrow().clone()
+    }
+
+    fn system(&self) -> Option<&dyn System> {
+        self.system.get().map(|it| &**it)
+    }
+
+    /// Returns the ring's certificate authority, if it has one.
+    pub fn authority(&self) -> Option<Authority> {
+        authority::current(&self.program())
+    }
+
+    /// Returns the ring's certificate, if it is in use and the authority has not signed it.
+    fn certificate_outside(&self, authority: &Authority) -> Option<Vec<u8>> {
+        let stored = Certificate::get(&self.program(), "")?;
+        let is_signed = stored.authority.is_some() && stored.host.as_deref().is_none_or(is_local);
+        let certified = (!is_signed && stored.fits(authority)).then(|| stored.certified())??;
+        Some(certified.cert.first()?.to_vec())
     }
 
     /// Records that requests are served before the store is open, until [`run`] starts.
@@ -144,31 +180,23 @@ impl FailoverState {
             Some(name) => self.is_ring_address(name),
             None => self.is_ring_address(&local.to_string()),
         };
-        let mut certified = lock(&self.certified);
-        if is_wanted && certified.as_ref().is_none_or(|it| it.0 != version) {
-            *certified = Some((
-                version,
-                Arc::new(Certificate::get(&program, "")?.certified()?),
-            ));
+        let stored = is_wanted.then(|| Certificate::get(&program, ""))??;
+        // Until it is reissued, each board's own certificate is one that clients can verify.
+        if authority::current(&program).is_some_and(|it| !stored.fits(&it)) {
+            return None;
         }
-        certified
-            .as_ref()
-            .filter(|_| is_wanted)
-            .map(|it| it.1.clone())
+        let mut certified = lock(&self.certified);
+        if certified.as_ref().is_none_or(|it| it.0 != version) {
+            *certified = Some((version, Arc::new(stored.certified()?)));
+        }
+        certified.as_ref().map(|it| it.1.clone())
     }
 
-    /// Waits until [`Self::certificate_for`] may return something else for some client.
+    /// Waits until [`Self::certificate_for`] or [`Self::authority`] may return something else.
     pub async fn certificate_changed(&self) {
-        let versions = |it: &Program| {
-            [
-                Certificate::version(it, ""),
-                LocalCertificate::version(it, ""),
-                Chosen::version(it, ""),
-                Automatic::version(it, ""),
-            ]
-        };
-        let (mut program, first) = (self.program.clone(), versions(&self.program()));
-        if program.wait_for(|it| versions(it) != first).await.is_err() {
+        let mut program = self.program.clone();
+        program.mark_unchanged();
+        if program.changed().await.is_err() {
             std::future::pending().await
         }
     }
@@ -203,8 +231,16 @@ impl<'a> Failover<'a> {
         Failover { service, state }
     }
 
+    /// Returns the ring's certificate authority.
+    pub(crate) fn authority(&self) -> RingAuthority<'a> {
+        RingAuthority(self.service)
+    }
+
     /// Answers a relayed request, if it is one of this module.
     pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
+        if let Some(answer) = self.authority().answer(request) {
+            return Some(answer);
+        }
         if Topic::Address.payload(request).is_some() {
             let id = self.reaches_address().then_some(self.service.env().id);
             return serde_json::to_vec(&id).ok().map(Bytes::from);
@@ -245,6 +281,8 @@ impl<'a> Failover<'a> {
     /// Gives `roundel.local` the ring's certificate at the first claim. In a ring that was claimed
     /// by an older release, clients may have pinned a board's key there.
     pub(crate) async fn on_first_claim(&self) {
+        // The owner's browser has accepted this board's certificate, which then stays the same.
+        let _ = self.authority().ensure().await;
         if self.state.has_mdns()
             && self
                 .service

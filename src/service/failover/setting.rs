@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use roundel_base::id::Id;
 use roundel_base::program::Program;
 
+use crate::certificate::Authority;
 use crate::setting::{Setting, Table};
 
 /// The owner forbids the mandate.
@@ -43,17 +44,21 @@ pub(super) struct Automatic {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Holder(pub(super) Id);
 
-/// The ring's self-signed certificate. The type has no `Debug`, which keeps the key out of logs.
+/// The certificate that all boards present at the ring's address. The type has no `Debug`, which
+/// keeps the key out of logs.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Certificate {
     /// PKCS#8 in Base64.
     pub(super) key: String,
     /// DER in Base64.
     pub(super) certificate: String,
-    /// The id of the cluster key under which the private key was made.
+    /// The id of the current cluster key. 583784b replaces a certificate that has another one.
     pub(super) kid: [u8; 8],
     /// The ring's address in the certificate.
     pub(super) host: Option<String>,
+    /// The id of the ring's authority when it was issued. That has signed it, if `host` is local.
+    #[serde(default)]
+    pub(super) authority: Option<String>,
 }
 
 impl Setting for NoFailover {
@@ -92,6 +97,14 @@ impl Automatic {
 }
 
 impl Certificate {
+    /// Returns whether a ring with this authority may present the certificate.
+    pub(super) fn fits(&self, authority: &Authority) -> bool {
+        match &self.authority {
+            Some(id) => *id == authority.id,
+            None => !authority.keeps.is_empty(),
+        }
+    }
+
     pub(super) fn certified(&self) -> Option<CertifiedKey> {
         let key = PrivateKeyDer::Pkcs8(STANDARD.decode(&self.key).ok()?.into());
         let chain = vec![STANDARD.decode(&self.certificate).ok()?.into()];

@@ -12,11 +12,10 @@ use roundel_base::call::Overview;
 use roundel_base::pair::Front;
 use roundel_base::rng::RngExt;
 use roundel_base::sync::lock;
-use roundel_security::certificate::{self, Subject};
-use roundel_security::identity::Identity;
 
 use super::setting::{Certificate, Holder, LocalCertificate, ring_host};
 use super::{BOARDS_MAX, Failover, LOCAL_NAME, OFF, System};
+use crate::certificate::{Subject, is_local, issue};
 use crate::setting::Setting;
 use crate::{Service, race};
 
@@ -36,7 +35,7 @@ pub async fn run(service: Service, system: Box<dyn System>, mut fronts: watch::R
         state.program.clone(),
     );
     let mut last = (Front::default(), service.now().time);
-    let mut taken_over = None;
+    let (mut taken_over, mut keyed_since) = (None, None);
     loop {
         let (front, now) = (*fronts.borrow_and_update(), service.now().time);
         if front != last.0 {
@@ -56,14 +55,18 @@ pub async fn run(service: Service, system: Box<dyn System>, mut fronts: watch::R
         let may_store = front == Front::Serving && overview.outdated.is_empty();
         let is_settled = may_store && now.since(last.1) >= SETTLE_TIME;
         // A new board that is alone may yet join another ring. One that is confirmed is in use.
-        let is_wanted = overview.members.len() > 1 || keys.borrow().access == Access::Keyed;
+        let is_keyed = keys.borrow().access == Access::Keyed;
+        let is_wanted = overview.members.len() > 1 || is_keyed;
+        keyed_since = is_keyed.then(|| keyed_since.unwrap_or(now));
+        // The board on which the owner has just confirmed the ring may be sharing its authority.
+        let is_new = keyed_since.is_some_and(|since| now.since(since) < SETTLE_TIME);
         let (order, found) = failover
             .advance_address(front, &overview, is_settled, is_wanted)
             .unzip();
         let mut is_busy = system.direct(order.as_deref().unwrap_or(OFF)) && order.is_some();
         taken_over =
             (may_store && failover.has_taken_over(&overview)).then(|| taken_over.unwrap_or(now));
-        is_busy |= taken_over.is_some();
+        is_busy |= taken_over.is_some() || is_new;
         // A store that fails is repeated in a later round.
         let work = async {
             if taken_over.is_some_and(|since| now.since(since) >= TAKEOVER_TIME) {
@@ -76,7 +79,7 @@ pub async fn run(service: Service, system: Box<dyn System>, mut fronts: watch::R
             if let Some(found @ Some(_)) = found {
                 let _ = failover.store(found).await;
             }
-            if is_settled {
+            if is_settled && (!is_new || state.authority().is_some()) {
                 failover.update_certificate(system).await;
             }
         };
@@ -105,39 +108,41 @@ impl Failover<'_> {
         is_used && overview.members.len() <= BOARDS_MAX && first != Some(overview.id)
     }
 
-    /// Issues a certificate if there is none for the ring's address and cluster key.
+    /// Replaces an exposed authority, and issues a certificate if there is none for the ring's
+    /// address and authority.
     async fn update_certificate(&self, system: &dyn System) -> Option<()> {
-        let (program, keys) = (self.state.program(), self.service.keys());
-        let kid = keys
-            .keyring
-            .as_ref()
-            .filter(|_| keys.access == Access::Keyed)?
-            .current
-            .kid()
-            .0;
+        let (program, ring) = (self.state.program(), self.authority());
         let (host, stored) = (ring_host(&program), Certificate::get(&program, ""));
-        let is_used = host.is_some() || LocalCertificate::get(&program, "").is_some();
-        let document = match stored.as_ref().filter(|it| it.kid == kid) {
-            _ if stored.is_none() && !is_used => return None,
-            Some(old) if host.is_none() || old.host == host => return None,
+        let is_used =
+            stored.is_some() || host.is_some() || LocalCertificate::get(&program, "").is_some();
+        if !is_used && self.state.authority().is_none() {
+            return None;
+        }
+        let authority = ring.ensure().await.ok().filter(|_| is_used)?;
+        let kid = self.service.keys().keyring.as_ref()?.current.kid().0;
+        let is_exposed = ring.is_exposed::<Certificate>("").await;
+        let document = match stored.filter(|it| it.fits(&authority) && !is_exposed) {
+            Some(old) if host.is_none() || old.host == host => {
+                let old = Some(old).filter(|it| it.kid != kid)?;
+                return self.store(Some(Certificate { kid, ..old })).await.ok();
+            }
             Some(old) => STANDARD.decode(&old.key).ok()?,
             None => system.generate_key()?,
         };
-        let address = host.as_ref().and_then(|it| it.parse().ok());
-        let name = host.clone().filter(|_| address.is_none());
         let subject = Subject {
             name: self.service.env().cluster_name.to_string(),
-            hosts: name.into_iter().chain([LOCAL_NAME.to_owned()]).collect(),
-            addresses: address.into_iter().collect(),
+            hosts: (host.iter().cloned().chain([LOCAL_NAME.to_owned()])).collect(),
         };
+        let signer = host.as_deref().is_none_or(is_local).then_some(&authority);
         let serial = self.service.rng().random();
-        let der = certificate::make(&Identity::from_pkcs8(&document).ok()?, &subject, serial);
+        let der = issue(&document, &subject, signer, serial).ok()?;
         let [key, certificate] = [document, der].map(|it| STANDARD.encode(it));
         self.store(Some(Certificate {
             key,
             certificate,
             kid,
             host,
+            authority: Some(authority.id),
         }))
         .await
         .ok()

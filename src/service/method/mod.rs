@@ -213,7 +213,10 @@ impl Method {
                     | FileMethod::History(HistoryMethod::Get | HistoryMethod::ListVersions)
             ) | Run::Notify(NotifyMethod::List)
         );
-        let is_listing = matches!(self.name, "get_boot_report" | "get_backups");
+        let is_listing = matches!(
+            self.name,
+            "get_boot_report" | "get_backups" | "get_authority"
+        );
         self.scope > Scope::Read && !is_read_only && !is_listing
     }
 }

@@ -31,6 +31,12 @@ pub(super) fn start<'a>(
             service.publication().change(args, context).await
         })),
         "set_failover" => Some(Box::pin(async { service.failover().change(args).await })),
+        "get_authority" => Some(Box::pin(async {
+            service.failover().authority().get(args).await
+        })),
+        "drop_old_certificates" => Some(Box::pin(async {
+            service.failover().authority().drop_old().await
+        })),
         "get_erasure" => Some(Box::pin(Erasure::new(service).describe())),
         "retire_board" => Some(Box::pin(Erasure::new(service).retire())),
         "erase_board" => Some(Box::pin(Erasure::new(service).request(args))),

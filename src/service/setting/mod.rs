@@ -22,6 +22,7 @@ pub(crate) struct Table(Kind, &'static str);
 impl Table {
     pub(crate) const TOKENS: Table = Table(Kind::Token, "token/");
     pub(crate) const CERTIFICATE: Table = Table(Kind::Token, program::CERTIFICATE);
+    pub(crate) const AUTHORITIES: Table = Table(Kind::Token, "token//authority/");
     pub(crate) const SHARE_SALT: Table = Table(Kind::Token, program::SHARE_SALT);
     pub(crate) const NO_FAILOVER: Table = Table(Kind::Token, roundel_base::pair::NO_FAILOVER);
     pub(crate) const ADDRESS: Table = Table(Kind::Token, "token//address");

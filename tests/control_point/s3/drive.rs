@@ -6,8 +6,9 @@ use super::site::{Site, TIMEOUT};
 
 const SET_UP: &str = r#"
     export ROUNDEL_KEY_FILE=cluster.key TZ=UTC RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1
-    export RCLONE_NO_CHECK_CERTIFICATE=true RCLONE_NO_UNICODE_NORMALIZATION=true
-    dav=$AWS_ENDPOINT_URL/dav user=$AWS_ACCESS_KEY_ID password=$AWS_SECRET_ACCESS_KEY
+    export RCLONE_NO_UNICODE_NORMALIZATION=true
+    plain=http${AWS_ENDPOINT_URL#https}
+    dav=$plain/dav user=$AWS_ACCESS_KEY_ID password=$AWS_SECRET_ACCESS_KEY
     status() { curl -s --digest -u "$user:$password" -o body -w '%{http_code}' "$@"; }
 "#;
 
@@ -73,7 +74,7 @@ fn rclone_and_cadaver_copy_rename_and_compare_a_tree_while_a_board_is_killed() {
         done
         rclone about drive: | grep Free
 
-        host=${AWS_ENDPOINT_URL#http://}
+        host=${AWS_ENDPOINT_URL#https://}
         echo "machine ${host%:*} login $user password $password" >.netrc
         printf '%s\n' 'mkcol notes' 'put s3.env notes/a' 'lock notes/a' 'put cluster.key notes/a' \
             'unlock notes/a' 'move notes/a notes/b' 'get notes/b fetched' 'rmcol moved' \
@@ -106,8 +107,8 @@ fn login_needs_a_key_and_never_a_password_in_the_clear() {
         test "$(plain -X PROPFIND "$dav/")$(plain -X OPTIONS "$dav/")" = 401200
         test "$(plain -u "$user:$password" -X PROPFIND "$dav/")" = 403
         grep 'replace the key' body
-        test "$(plain -k -u "$user:$password" -X PROPFIND "https${dav#http}/")" = 207
-        test "$(plain -k -u "$user:wrong" -X PROPFIND "https${dav#http}/")" = 401
+        test "$(plain -u "$user:$password" -X PROPFIND "https${dav#http}/")" = 207
+        test "$(plain -u "$user:wrong" -X PROPFIND "https${dav#http}/")" = 401
         test "$(plain --digest -u "$user:wrong" -X PROPFIND "$dav/")" = 401
         test "$(plain --digest -u "PC\\$user:$password" -X PROPFIND "$dav/")" = 207
         test "$(status -H 'Host: nas.example' -X PROPFIND "$dav/")" = 207
@@ -158,12 +159,12 @@ fn programs_that_a_private_ring_refuses_are_reported_by_their_key() {
         }
         test "$(curl -s -o body -w '%{http_code}' --digest -u "$user:wrong" "$dav/")" = 401
         grep -i tls body; problems 0
-        mirror "$AWS_ENDPOINT_URL" && exit 1
+        mirror "$plain" && exit 1
         problems 1; grep 'S3 key mirror' seen
         test "$(status -X PROPFIND "$dav/")" = 403
         problems 2
-        mirror "https${AWS_ENDPOINT_URL#http}"
-        curl -fksu "$user:$password" -X PROPFIND "https${dav#http}/"
+        mirror "$AWS_ENDPOINT_URL"
+        curl -fsu "$user:$password" -X PROPFIND "https${dav#http}/"
         problems 0"#,
     ));
 }

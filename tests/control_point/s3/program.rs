@@ -94,8 +94,8 @@ fn check_rclone(site: &Site) {
 
 fn check_s3cmd(site: &Site) {
     let run = |commands: &str| site.run(commands);
-    run("host=${AWS_ENDPOINT_URL#http://}
-         printf '[default]\\nhost_base = %s\\nhost_bucket = %s\\nuse_https = False\\n' \
+    run("host=${AWS_ENDPOINT_URL#https://}
+         printf '[default]\\nhost_base = %s\\nhost_bucket = %s\\nuse_https = True\\n' \
              \"$host\" \"$host\" >~/.s3cfg
          s3cmd mb s3://papers
          s3cmd sync tree s3://papers/

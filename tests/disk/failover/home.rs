@@ -17,10 +17,10 @@ use crate::house::{House, TIME_MAX, shell};
 const SETTINGS: &str = r#"
 export RESTIC_PASSWORD=secret RESTIC_REPOSITORY=s3:$AWS_ENDPOINT_URL/backup
 export RCLONE_S3_PROVIDER=Other RCLONE_S3_ENV_AUTH=true RCLONE_S3_ENDPOINT=$AWS_ENDPOINT_URL
-export RCLONE_CONFIG=/dev/null RCLONE_RETRIES=1 ROUNDEL_NODE=${AWS_ENDPOINT_URL#http://}
+export RCLONE_CONFIG=/dev/null RCLONE_RETRIES=1 ROUNDEL_NODE=${AWS_ENDPOINT_URL#https://}
 page() { path=$1; shift; curl -fsS --cacert ring.pem -b jar "https://$ROUNDEL_NODE/$path" "$@"; }
 list() {
-    curl -fsS -m 2 --connect-timeout 0.5 --digest -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY \
+    curl -fsS -m 2 --connect-timeout 0.5 --basic -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY \
         -X PROPFIND -H 'Depth: 1' $AWS_ENDPOINT_URL/dav/backup/ | grep -q config
 }
 "#;
@@ -34,7 +34,7 @@ const PROGRAMS: [&str; 6] = [
     "rclone sync --s3-upload-cutoff 0 papers :s3:photos
      rclone check --download papers :s3:photos",
     r#"printf '%s\n' "put papers/$ROUND new" 'lock new' 'unlock new' "move new $ROUND.jpg" ls |
-         cadaver $AWS_ENDPOINT_URL/dav/films/ | tee cadaver.log
+         cadaver http://$ROUNDEL_NODE/dav/films/ | tee cadaver.log
        [ $(grep -c succeeded cadaver.log) = 5 ]"#,
     r#"page rpc --json '{"jsonrpc":"2.0","id":1,"method":"_list_objects","params":["photos"]}' |
          tee /dev/stderr | grep -F $ROUND"#,
@@ -187,7 +187,7 @@ impl Home<'_> {
     /// Asserts that the ring's address lists and stores files at most `goal_s` after `start`.
     #[track_caller]
     pub fn assert_serves(&self, fault: &str, start: Instant, goal_s: u64) {
-        let store = "curl -fsS -m 2 --digest -n -T claim $AWS_ENDPOINT_URL/dav/films/probe";
+        let store = "curl -fsS -m 2 --basic -n -T claim $AWS_ENDPOINT_URL/dav/films/probe";
         eventually(|| self.laptop(&format!("list && {store}")));
         let (time, boards) = (start.elapsed(), self.house.machines.len());
         println!("ring of {boards}, {fault}: serves after {time:.1?}");

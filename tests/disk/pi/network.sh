@@ -26,7 +26,7 @@ is_well() {
 }
 
 lists() {
-    curl -fsS -m 1 --digest -u "${AWS_ACCESS_KEY_ID:?}:${AWS_SECRET_ACCESS_KEY:?}" -X PROPFIND \
+    curl -fsS -m 1 -u "${AWS_ACCESS_KEY_ID:?}:${AWS_SECRET_ACCESS_KEY:?}" -X PROPFIND \
         -H 'Depth: 1' "${AWS_ENDPOINT_URL:?}/dav/backup/" | grep -q config
 }
 
@@ -82,7 +82,7 @@ isc_dhcpd_restarts() { restart dhcpd; }
 
 # Uses the token and the link of its caller.
 use_both() {
-    curl --fail-with-body -ksS -H "Authorization: Bearer $token" "${AWS_ENDPOINT_URL/http/https}/files/backup/config" &&
+    curl --fail-with-body -sS -H "Authorization: Bearer $token" "$AWS_ENDPOINT_URL/files/backup/config" &&
         curl --fail-with-body -sS "$AWS_ENDPOINT_URL$link"
 }
 

@@ -129,15 +129,11 @@ fn etcdctl(lab: &Lab, arguments: &[&str]) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-/// Fetches the boards' certificates as the manual does, and returns the path of their file.
+/// Saves the ring's certificate authority, and returns the path of its file.
 fn fetch_certificates(lab: &Lab, nodes: &[Node]) -> String {
-    let fetch = |node: &Node| {
-        let at = node.endpoint();
-        let line = format!("openssl s_client -connect {at} </dev/null 2>/dev/null | openssl x509");
-        lab.board(CLIENT_HOST).output("sh", &["-c", &line])
-    };
-    let path = lab.directory().join("boards.pem");
-    fs::write(&path, nodes.iter().map(fetch).collect::<String>()).unwrap();
+    let authority = nodes[0].call("get_authority", serde_json::json!({}));
+    let path = lab.directory().join("roundel-ca.crt");
+    fs::write(&path, authority.unwrap()["pem"].as_str().unwrap()).unwrap();
     path.display().to_string()
 }
 

@@ -22,9 +22,8 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use roundel_base::id::Id;
 use roundel_runtime::opening::Opened;
 use roundel_runtime::tls::{EstablishedTls, provider};
-use roundel_security::certificate::{self, SERIAL_BYTES, Subject};
 use roundel_security::cipher::has_aes_instructions;
-use roundel_security::identity::Identity;
+use roundel_service::certificate::{Subject, issue};
 
 use crate::wire::ALPN;
 
@@ -49,14 +48,16 @@ pub(super) struct SiteTls {
 impl SiteTls {
     /// Creates a certificate for the identity key in a PKCS#8 document.
     pub(super) fn new(document: &[u8]) -> Result<Self, Error> {
-        let identity =
-            Identity::from_pkcs8(document).map_err(|error| Error::General(error.to_string()))?;
         let subject = Subject {
             name: NAME.to_owned(),
             hosts: [NAME.to_owned()].into(),
-            addresses: [].into(),
         };
-        let chain = vec![certificate::make(&identity, &subject, [1; SERIAL_BYTES]).into()];
+        let certificate = issue(document, &subject, None, [1; 16]);
+        let chain = vec![
+            certificate
+                .map_err(|it| Error::General(it.to_string()))?
+                .into(),
+        ];
         let key =
             rustls::crypto::ring::sign::any_ecdsa_type(&PrivatePkcs8KeyDer::from(document).into())?;
         let own = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
