@@ -24,7 +24,7 @@ const STORE: &str = "store";
 /// The entries of a data directory, besides the store, the lock and the marker.
 const DATA_NAMES: &str = "identity.pk8 counters lone-writes loss others certificate.der keyring \
     cluster.key imported.key owner board notifications failing access.log error.log audit.log \
-    refused.log update update.ready store.moved";
+    certificates refused.log update update.ready store.moved";
 /// The entries of a store.
 const STORE_NAMES: &str = "db db.old db.index db.shadow db.damaged large names committed format \
     history unreadable reserve damage used others kept found previous probe board";
