@@ -99,6 +99,7 @@ const NEEDS: [(Scope, &str); 3] = [
          shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
          get_notifications test_notification remove_notification expect_writes set_history \
          purge_history set_proxy_trust get_boot_report set_update_key erase_board \
+         get_authority drop_old_certificates \
          retire_board set_failover set_certificate get_certificate remove_certificate \
          get_backups retire_backup confirm_sheet keep_credential set_published",
     ),
