@@ -157,6 +157,9 @@ impl KeyRequest<'_> {
             let text = "if the revoked board is still on your network, switch it off. After a \
                         theft, replace the secrets that `roundel key exposed` lists";
             advice.push(text.into());
+            advice.push(crate::certificate::AUTHORITY_REPLACED.into());
+        } else if let KeyRequest::Rotate(RotateArgs { now: true, .. }) = self {
+            advice.push(crate::certificate::AUTHORITY_REPLACED.into());
         } else if let KeyRequest::Rotate(RotateArgs { now: false, .. }) = self {
             let text = "the old key and its tokens can read and write for a day; after a leak, end \
                         that with `roundel key rotate --now`";
@@ -167,13 +170,7 @@ impl KeyRequest<'_> {
                         export FILE` on a board. If you use `roundel login`, run it again";
             advice.push(text.into());
         }
-        if matches!(self, KeyRequest::Revoke(_) | KeyRequest::Rotate(_))
-            && crate::client::address::failover(board).await["fingerprint"].is_string()
-        {
-            let text = "the ring's certificate gets a new key, so browsers and apps that had \
-                        accepted it must accept it again";
-            advice.push(text.into());
-        } else if let KeyRequest::Accept(_) = self
+        if let KeyRequest::Accept(_) = self
             && let Ok(state) = board
                 .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
                 .await
