@@ -76,7 +76,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         return Err(Failure::usage(what, next));
     }
     let mut client = target::connect(&args.client).await?;
-    let origin = origin_for_others(&mut client).await?;
+    let origin = origin_for_others(&mut client, is_for_bucket).await?;
     let at_location = |error| failure_of(error).at(&location.to_string());
     if is_for_bucket {
         // `set_bucket` would create a bucket whose name was mistyped.
@@ -163,8 +163,12 @@ async fn end_all(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
 }
 
 /// Returns the scheme, host and port at which other machines reach the board.
-async fn origin_for_others(client: &mut Client) -> Result<String, Failure> {
+async fn origin_for_others(client: &mut Client, is_public: bool) -> Result<String, Failure> {
     let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
     let address = address::for_others(client).await?;
-    Ok(address::origin(&address, state.cluster.private))
+    let is_public = is_public || state.cluster.access.as_deref() == Some("open");
+    Ok(address::origin(
+        &address,
+        state.cluster.private || !is_public,
+    ))
 }
