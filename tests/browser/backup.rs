@@ -108,6 +108,7 @@ fn restore_from_sheet(browser: &Browser, root: &Path, password: &str, disk: &Pat
             r#"cp -a {disk:?} disk; grep -rqF {password} disk && exit 1
         other() {{ (cd other; setpriv --reuid 65534 --regid 65534 --clear-groups env -i "$@"); }}
         other cat $backup/password && exit 1; other cat $backup/restic && exit 1
+        install -m 644 $backup/authority.crt other/roundel-ca.crt
         echo {password} | other HOME=$PWD/other sh -e ../sheet
         sed -i '/mount/d; s/^sudo //; s,/mnt,disk,' pulled
         echo {password} | (USER=root; . ./pulled)"#

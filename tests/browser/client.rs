@@ -170,8 +170,18 @@ fn connect_drive(browser: &Browser) {
     browser.click("#file-drive");
     browser.fill("#field-name", "laptop-drive");
     let [url, user, password] = create(browser, "drive").try_into().expect("three texts");
+    browser.go("access");
+    browser.capture_downloads();
+    browser.click("#authority-get");
+    browser.wait_for_text("#notice[open]", "Download certificate authority");
+    browser.click("[aria-label='Download certificate authority']");
+    browser.wait("the file", "window.saved?.includes('CERTIFICATE')");
+    browser.click("#notice-close");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, browser.run("return window.saved").as_str().unwrap()).unwrap();
     let (is_done, text) = shell(&format!(
-        "curl -fsS --digest -u {user}:{password} -X PROPFIND {url}"
+        "curl --cacert {:?} -fsS --anyauth -u {user}:{password} -X PROPFIND {url}",
+        file.path()
     ));
     assert!(
         is_done && text.contains("<D:href>/dav/files/</D:href>"),

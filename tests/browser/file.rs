@@ -355,7 +355,8 @@ fn connect_backup_programs(browser: &Browser, local: &Path) {
     let paste = |lines: &[String]| {
         let (is_done, printed) = shell(&format!(
             "cd {0} && export HOME={0} RCLONE_CONFIG={0}/rclone.conf RESTIC_PASSWORD=secret && \
-             unset AWS_CA_BUNDLE && ({1} && rclone ls roundel-papers:papers)",
+             unset AWS_CA_BUNDLE && \
+             ({1} && rclone --ca-cert .roundel-*.crt ls roundel-papers:papers)",
             local.display(),
             lines.join(" && ")
         ));
@@ -383,7 +384,10 @@ fn connect_backup_programs(browser: &Browser, local: &Path) {
     browser.click("#field-scope [value=read]");
     paste(&create(browser, "files-another-key"));
     // The remote that may write is still there.
-    paste(&["touch", "deletefile"].map(|it| format!("rclone {it} roundel-papers:papers/new")));
+    paste(
+        &["touch", "deletefile"]
+            .map(|it| format!("rclone --ca-cert .roundel-*.crt {it} roundel-papers:papers/new")),
+    );
     browser.run("location.hash = '#/files/photos/'");
 }
 

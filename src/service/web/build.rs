@@ -14,7 +14,7 @@ use zopfli::{Format, Options};
 const SOURCES: &str = "web/assets";
 /// The JavaScript modules. Each comes after those that it imports.
 const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
-    health.js owner.js failover.js erasure.js revocation.js key.js space.js check.js \
+    health.js owner.js failover.js authority.js erasure.js revocation.js key.js space.js check.js \
     retirement.js software.js rollout.js machine.js board.js published.js \
     cards.js image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js \
     bucket.js privacy.js inventory.js notify.js retention.js repository.js access.js object.js \

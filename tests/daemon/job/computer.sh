@@ -91,7 +91,7 @@ reported() {
 # s3 FILE [OPTION...]
 s3() {
     url=https://$ROUNDEL_NODE/laptop/$1 && shift
-    "$CURL" -fksK "$backup/login" -H x-amz-content-sha256:UNSIGNED-PAYLOAD "$@" "$url"
+    "$CURL" -fsK "$backup/login" --cacert "$backup/authority.crt" -H x-amz-content-sha256:UNSIGNED-PAYLOAD "$@" "$url"
 }
 
 # unplug ADDRESSES: drops all packets to them, until `plug`.

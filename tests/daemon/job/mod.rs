@@ -48,6 +48,9 @@ fn run(system: &'static str, scenario: &'static str) {
         let request = json!({"name": BUCKET, "scope": "write", "bucket": BUCKET});
         let key = board.call("_make_s3_key", request).unwrap();
         let addresses = format!("127.0.0.2:{} {}", board.address.port(), board.address);
+        // Through the alias, the board cannot see which address a client has used.
+        let authorities = ["127.0.0.2", "127.0.0.3"].map(|host| json!({"host": host}));
+        let [_, authority] = authorities.map(|it| board.call("_get_authority", it).unwrap());
         let values = [
             ("bucket", BUCKET),
             ("folder", "Documents"),
@@ -55,6 +58,7 @@ fn run(system: &'static str, scenario: &'static str) {
             ("access_key", key["access_key"].as_str().unwrap()),
             ("secret_key", key["secret_key"].as_str().unwrap()),
             ("addresses", &addresses),
+            ("authority", authority["pem"].as_str().unwrap().trim()),
         ];
         fs::write(directory.path().join("block"), block(system, &values)).unwrap();
         // The PID namespace ends the jobs that the mocked schedulers have started.
@@ -97,6 +101,7 @@ on_both! {
     repair_installs_and_proves_the_schedule,
     stalled_run_continues_on_another_board,
     owner_gives_the_job_a_new_address,
+    board_of_another_authority_gets_no_backup,
     untidy_list_of_folders_means_the_same,
     damaged_backup_is_repaired_and_restored,
     restore_takes_a_day_and_a_folder_and_is_not_backed_up,

@@ -118,6 +118,15 @@ owner_gives_the_job_a_new_address() {
     has "$backup/host" 127.0.0.3
 }
 
+board_of_another_authority_gets_no_backup() {
+    paste_block
+    reported state=good
+    set_patience 5
+    openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key -out "$backup/authority.crt"
+    job_fails now
+    has printed 'new certificate authority'
+}
+
 untidy_list_of_folders_means_the_same() {
     paste_block
     mkdir 'home/My music' && echo la >'home/My music/song'

@@ -5,6 +5,7 @@ import { ago, keyText, make, moment } from './word.js';
 import { button, byId, copyable, download, render, report } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 import { isRestic } from './repository.js';
+import * as authority from './authority.js';
 import * as failover from './failover.js';
 import * as inventory from './inventory.js';
 import * as notify from './notify.js';
@@ -39,6 +40,7 @@ export function start() {
   byId('s3-new').onclick = () => newS3Key('');
   byId('share-end').onclick = () => ask('End all share links?', ['Every link that exists now stops working. You can make new ones.'],
     'End all', () => call('_end_shares', {}));
+  byId('authority-get').onclick = () => authority.show(host()).catch((error) => report('access-fault', error.message));
   byId('hook-new').onclick = () => newHook();
   byId('key-download').onclick = () => ask('Download the cluster key?', [
     'Whoever has this file can administer the ring and add boards to it. Keep it with your backups.',
@@ -54,12 +56,10 @@ export function show({ hash, addr, port }) {
   render(byId('private-command'), options, () => [copyable(`roundel key private on ${options}`)]);
 }
 
-/** Returns the start of URLs for other programs. Plain HTTP spares them the self-signed certificate. */
-export const origin = () => `${isPrivateRing() ? 'https' : 'http'}://${host()}`;
+/** Returns the start of URLs for other programs. An open ring has only public data, and no certificate authority. */
+export const origin = () => `${owner.current().access === 'open' ? 'http' : 'https'}://${host()}`;
 
 export const host = () => failover.address() ?? address;
-
-const isPrivateRing = () => /** @type {{private_ring?: boolean}} */ (owner.current()).private_ring === true;
 
 export async function load() {
   if (!owner.rules()) return;
@@ -253,7 +253,7 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
       reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [
         isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'These commands work until the ring gets a cluster key.',
-        ...s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope, hasFiles, program),
+        ...await s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope, hasFiles, program),
         ...hasFiles && scope === 'write' ? [`${bucket} has files already, so the last line only lists it. Run your own backup command with ${program === 'restic' ? 'this key' : `the remote roundel-${bucket}`}. A stopped backup is reported until it uploads something new.`] : [],
         failover.advice()]);
       load();
@@ -268,16 +268,17 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
  * @param {boolean} hasFiles The example then only reads.
  * @param {string} program
  */
-function s3Commands({ access_key: access, secret_key: secret }, bucket, scope, hasFiles, program) {
+async function s3Commands({ access_key: access, secret_key: secret }, bucket, scope, hasFiles, program) {
   const isRead = scope === 'read' || hasFiles;
-  const [restic, rclone] = isPrivateRing() ? ['restic --insecure-tls', 'rclone --no-check-certificate'] : ['restic', 'rclone'];
+  const trust = origin().startsWith('https') ? await authority.forShell(host()) : null;
+  const [restic, rclone] = trust ? [`restic --cacert ${trust.file}`, `rclone --ca-cert ${trust.file}`] : ['restic', 'rclone'];
   // A remote holds one key, and a second remote of the same name would replace it.
   const remote = `roundel-${bucket}${scope === 'read' ? '-read' : ''}`;
-  return program === 'restic' ? ['With restic. The first line also sets up other S3 programs:',
-    copyable(`export AWS_ACCESS_KEY_ID=${access} AWS_SECRET_ACCESS_KEY=${secret} AWS_DEFAULT_REGION=roundel AWS_ENDPOINT_URL=${origin()}`),
+  return program === 'restic' ? ['With restic. Other S3 programs take the same variables and certificate file:',
+    copyable(`${trust?.save ?? ''}export AWS_ACCESS_KEY_ID=${access} AWS_SECRET_ACCESS_KEY=${secret} AWS_DEFAULT_REGION=roundel AWS_ENDPOINT_URL=${origin()}`),
     copyable(`${restic} -r "s3:$AWS_ENDPOINT_URL/${bucket}" ${isRead ? '--no-lock snapshots' : 'init'}`),
-  ] : ['With rclone:',
-    copyable(`rclone config create ${remote} s3 provider Other endpoint ${origin()} access_key_id ${access} secret_access_key ${secret}`),
+  ] : [`With rclone.${trust ? ' Give each of its commands the same certificate file.' : ''}`,
+    copyable(`${trust?.save ?? ''}rclone config create ${remote} s3 provider Other endpoint ${origin()} access_key_id ${access} secret_access_key ${secret}`),
     copyable(`${rclone} ${isRead ? `lsf ${remote}:${bucket}` : `copy Documents ${remote}:${bucket}/Documents`}`)];
 }
 
@@ -314,9 +315,10 @@ function newToken(old) {
       const quoted = /^\w[\w/.-]*$/.test(key) ? key : `'${key.replaceAll("'", "'\\''")}'`;
       const command = bucket ? `ls ring:${bucket}` : isRead ? `get ${quoted}` : `put ${quoted} on`;
       const path = bucket ? `files/${bucket}/lamp` : `kv/${encodeURIComponent(key).replaceAll('%2F', '/').replace(/[!'()*]/g, '\\$&')}`;
+      const trust = await authority.forShell(host());
       reveal(`Token ${name}`, ['Copy it now. It is not shown again.', copyable(token),
         'With the command line:', copyable(`roundel ${command} --node ${address} --tls ${id} --token ${token}`),
-        'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${host()}/${path}`),
+        'With curl:', copyable(`${trust.save}curl --cacert ${trust.file} ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${host()}/${path}`),
         'To use the command line without these options:', copyable(`roundel login --node ${address} --tls ${id} --token ${token}`),
         ...lastStep(old)]);
       load();

@@ -9,6 +9,7 @@ import { isRestic, wasRestic } from './repository.js';
 import { blockOf } from './restic.js';
 import { openSheet } from './sheet.js';
 import * as access from './access.js';
+import * as authority from './authority.js';
 import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as retention from './retention.js';
@@ -83,7 +84,8 @@ export async function backUp(proposed) {
       // A backup that was retired, or has come from another ring, is no longer watched.
       const isResumed = backups.some((it) => it.bucket === bucket && ['stopped', 'retired'].includes(it.state));
       if (!notify.expectationOf(bucket) && (isNew(values) ? days : isResumed)) await notify.expect(bucket, days || String(DAYS));
-      const plan = { system, bucket, folder: folder.trim(), exists: exists ? 'yes' : '', ...await access.makeBackupKey(bucket, 'write'), addresses: await addresses() };
+      const plan = { system, bucket, folder: folder.trim(), exists: exists ? 'yes' : '', ...await access.makeBackupKey(bucket, 'write'), addresses: await addresses(),
+        authority: (await authority.fetchFor(access.host())).pem.trim() };
       showBlock(plan, await blockOf(plan));
     },
   });

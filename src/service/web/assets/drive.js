@@ -5,6 +5,7 @@ import { copyable } from './dom.js';
 import { edit, reveal } from './dialog.js';
 import { listFirst } from './object.js';
 import * as access from './access.js';
+import * as authority from './authority.js';
 import * as failover from './failover.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
@@ -21,16 +22,8 @@ const STEPS = {
   app: 'Choose WebDAV as the kind of storage, and enter:',
 };
 
-/**
- * Returns the drive's address. Most apps send their password as it is, which needs TLS.
- * @param {string} system
- * @param {boolean} isKeyed
- */
-function urlFor(system, isKeyed) {
-  const url = `${access.origin()}/dav/`;
-  if (system === 'linux') return url.replace(/^http/, 'dav');
-  return system === 'app' && isKeyed ? url.replace(/^http:/, 'https:') : url;
-}
+/** @type {(system: string) => string} Returns the drive's address. */
+const urlFor = (system) => `${access.origin().replace(/^http/, system === 'linux' ? 'dav' : 'http')}/dav/`;
 
 export function connect() {
   const isKeyed = owner.current().access === 'keyed';
@@ -53,11 +46,10 @@ export function connect() {
       if (writes(values)) await retention.apply(values);
       if (isKeyed && writes(values) && system === 'app' && days) await notify.expect(bucket, days);
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket: bucket || undefined }) : null;
-      const url = urlFor(system, isKeyed) + (bucket ? `${bucket}/` : '');
-      reveal('Connect a drive', [STEPS[system], copyable(url),
+      const url = urlFor(system) + (bucket ? `${bucket}/` : '');
+      reveal('Connect a drive', [...key ? await authority.offer(access.host()) : [], STEPS[system], copyable(url),
         ...(key ? ['User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key)]
           : ['No password is needed until the ring gets a cluster key.']),
-        ...(/^(https|davs):/.test(url) ? ['The certificate is self-signed, so tell the program to accept it.'] : []),
         failover.advice()]);
     },
   });
@@ -82,9 +74,9 @@ export async function backUpPhone(known) {
       if (isNew()) await retention.apply(values);
       await notify.expect(bucket, days);
       const key = await access.makeBackupKey(bucket, 'write');
-      reveal('Back up a phone', ['On the phone, install an app that uploads photos by WebDAV, such as PhotoSync (iPhone and Android) or FolderSync (Android). Choose WebDAV as its target, and enter:',
-        copyable(`${urlFor('app', true)}${bucket}/`), 'User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key),
-        'The certificate is self-signed, so tell the app to accept it. Switch on its automatic upload for your home Wi-Fi. Let it only upload: if it syncs, a photo that you delete on the phone is deleted here too.',
+      reveal('Back up a phone', [...await authority.offer(access.host()), 'On the phone, install an app that uploads photos by WebDAV, such as PhotoSync (iPhone and Android) or FolderSync (Android). Choose WebDAV as its target, and enter:',
+        copyable(`${urlFor('app')}${bucket}/`), 'User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key),
+        'Switch on the app’s automatic upload for your home Wi-Fi. Let it only upload: if it syncs, a photo that you delete on the phone is deleted here too.',
         ...known ? ['Once that works, revoke the earlier key, if Access still lists it.'] : [], failover.advice()]);
     },
   });

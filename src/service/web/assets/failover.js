@@ -43,13 +43,12 @@ export const advice = () => (state?.address ? 'This is the ring’s address. It 
 
 /** Calls that fail while the feed goes on have met a certificate that the browser has yet to accept. */
 async function noteFailure() {
-  const mayMove = location.hostname === 'roundel.local' || location.host === state?.address;
-  if (!mayMove || location.protocol !== 'https:' || byId('link').dataset.link !== 'live') return;
+  if (location.protocol !== 'https:' || byId('link').dataset.link !== 'live') return;
   if (await call('_get_failover').then(() => true, (failure) => failure.code !== 0)) return;
   failures += 1;
   if (failures === 1) setTimeout(load, 500);
   if (failures !== 2) return;
-  ask('Reload this page', ['The ring now has one certificate for all its boards, or a new one. If your browser warns you once more, accept it as you did before.'],
+  ask('Reload this page', ['This board has a new certificate. If your browser warns you once more, accept it as you did before.'],
     'Reload', async () => location.reload());
 }
 

@@ -12,6 +12,7 @@ import { Failure } from './wire.js';
  * @property {string} access_key
  * @property {string} secret_key
  * @property {string} addresses The hosts and ports at which the job looks for the ring, with spaces between them.
+ * @property {string} authority The certificates with which the job verifies the boards, in PEM.
  */
 
 /**

@@ -32,7 +32,7 @@ async function load() {
 export function revoke(board) {
   ask(`Revoke ${called(board)}?`, [
     `Do this if the board with the id ${board.hash.slice(0, 8)} was lost or stolen. It can no longer join, and the other boards get a new cluster key.`,
-    `Backups go on. Tokens, share links and a downloaded cluster key stop working. ${NEW_CERTIFICATE}`,
+    `Programs and backups need the new certificate authority under Access. Tokens, share links and a downloaded cluster key stop working. ${NEW_CERTIFICATE}`,
   ], 'Revoke', async () => {
     await call('revoke_node', { node: board.hash });
     load();
@@ -67,7 +67,7 @@ function replaceKey() {
       options: [['now', 'Stop working now, because one has leaked'], ['later', 'Can read and write for one more day']] }],
     async submit({ end }) {
       await call('rotate_key', { now: end === 'now' });
-      reveal('The cluster key is replaced', ['Download it again, and give your programs new tokens.',
+      reveal('The cluster key is replaced', [`Download it again, and give your programs new tokens.${end === 'now' ? ' They and your backups also need the new certificate authority under Access.' : ''}`,
         'After a leak, check that all boards and automations are yours. The Overview lists the secrets to replace.', NEW_CERTIFICATE]);
     },
   });

@@ -11,6 +11,8 @@ import * as inventory from './inventory.js';
 const [TAG, SIGNATURE] = ['restored/CACHEDIR.TAG', 'Signature: 8a477f597d28d172789f06886806bc55'];
 const [MARK_SH, MARK_PS] = [`mkdir -p restored; echo '${SIGNATURE}' >${TAG}`, `New-Item -Force ${TAG} -Value '${SIGNATURE}'`];
 
+const RESTIC = 'restic --cacert roundel-ca.crt';
+
 /** @param {string} text */
 const paragraph = (text) => make('p', {}, ...quoted(text));
 
@@ -62,11 +64,11 @@ function showSheet(bucket, backup, variables) {
     make('div', { id: 'sheet-commands' },
       paragraph(`The computer keeps the password in \`roundel/backups/${backup?.state === 'copy' ? 'NAME' : bucket}/password\`, below \`~/.config\` or \`%LOCALAPPDATA%\`.`),
       make('h3', {}, 'If the page cannot open it'),
-      paragraph('Install restic (restic.net) on a computer that has room for the whole backup. On Linux or macOS, type:'),
-      commands(...assignments('linux', variables), MARK_SH, `restic --insecure-tls ${restore}`),
+      paragraph('Install restic (restic.net) on a computer that has room for the whole backup. On the page, get the Certificate authority under Access. In the folder of that file, on Linux or macOS, type:'),
+      commands(...assignments('linux', variables), MARK_SH, `${RESTIC} ${restore}`),
       paragraph('On Windows, in PowerShell. There the program may be called `restic_VERSION_windows_amd64.exe`, and an error about a timestamp does no harm:'),
-      commands(...assignments('windows', variables), MARK_PS, `restic --insecure-tls ${restore}`),
-      paragraph('Your files appear in the folder `restored`, which is not backed up. Move what you need out of it, but not `CACHEDIR.TAG`, and then delete it: another restore overwrites it. For an earlier day, or if files are missing, run `restic --insecure-tls --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, get a new sheet under Backups.'),
+      commands(...assignments('windows', variables), MARK_PS, `${RESTIC} ${restore}`),
+      paragraph('Your files appear in the folder `restored`, which is not backed up. Move what you need out of it, but not `CACHEDIR.TAG`, and then delete it: another restore overwrites it. For an earlier day, or if files are missing, run `restic --cacert roundel-ca.crt --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, get a new sheet under Backups.'),
       make('h3', {}, 'If only a disk is left'),
       paragraph(`Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. ${backup?.off_site.length ? `On the disk of the off-site copy, the backup has your ring’s name before its own, as in \`home.${bucket}\`. ` : ''}\`lsblk\` shows its largest partition, here \`sdb1\`:`),
       commands('sudo mount -o ro /dev/sdb1 /mnt', `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', MARK_SH, `restic -r saved/files/${bucket} ${restore}`)));

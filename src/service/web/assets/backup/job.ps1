@@ -22,8 +22,9 @@ function Load([string]$name) { if ([IO.File]::Exists("$here/$name")) { [IO.File]
 function Number([string]$name) { [long]"0$(Load $name)" }
 function Agrees([string]$question) { $mode -eq 'repair' -and (Read-Host "$question [y/N]") -match '^ *y(es)? *$' }
 
+# The curl of Windows may verify only names, and every board's certificate has this one. The authority has no list of revocations.
 function Request([string]$to, [string]$path, [string[]]$options = @()) {
-    curl.exe -q -fks --noproxy '*' --connect-timeout 5 -m 60 @options "https://${to}/$path"
+    curl.exe -q -fs --cacert authority.crt --ssl-revoke-best-effort --noproxy '*' --connect-timeout 5 -m 60 @options --connect-to "::$to" "https://roundel.local/$path"
 }
 
 # A signature does not reveal the key. curl before 7.87 always signs the hash of the body, and before 7.86 the
@@ -38,7 +39,7 @@ function Supervise([string]$at, [scriptblock]$condition, [string[]]$arguments) {
     $global:LASTEXITCODE = 1
     $program = & $restic --program
     if (-not $program) { return 'restic is not installed' }
-    $start = [Diagnostics.ProcessStartInfo]::new($program, "--insecure-tls --repo s3:https://$at/$bucket --password-file password `"$($arguments -join '" "')`"")
+    $start = [Diagnostics.ProcessStartInfo]::new($program, "--cacert authority.crt --repo s3:https://$at/$bucket --password-file password `"$($arguments -join '" "')`"")
     $start.WorkingDirectory, $start.UseShellExecute, $start.RedirectStandardOutput, $start.RedirectStandardError = $here, $false, $true, $true
     $start.StandardOutputEncoding = $start.StandardErrorEncoding = [Text.Encoding]::UTF8
     $env:AWS_ACCESS_KEY_ID, $env:AWS_SECRET_ACCESS_KEY = (Load login)[0] -replace 'user = ' -split ':'
@@ -92,6 +93,7 @@ function Probe([string]$at) {
         default { if (Opens $address) { return $address }; "restic cannot open the backup at ${at}: $(($script:opened + 'no answer')[0])." }
     }
     if ($reason -match 'invalid data|ciphertext|no key found|Unmarshal') { $reason += ' If it was overwritten, open it under Files on the web page, and choose Undo damage.' }
+    if ($reason -match 'x509') { $reason += " Away from home, that may be somebody else's ring. If a board was revoked, the ring has a new certificate authority: choose Back up this computer on the web page again." }
     if (-not $script:cause) { $script:cause = $reason }
 }
 

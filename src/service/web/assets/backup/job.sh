@@ -39,7 +39,7 @@ sha256() {
 # request PATH [OPTION...]
 request() {
     path=$1 && shift
-    curl -q -fks --noproxy '*' --connect-timeout 5 -m 60 "$@" "https://${host}/$path"
+    curl -q -fs --cacert authority.crt --noproxy '*' --connect-timeout 5 -m 60 "$@" "https://${host}/$path"
 }
 
 # signed FILE BODY [OPTION...]: a signature does not reveal the key. curl before 7.87 always signs the
@@ -92,6 +92,7 @@ probe() {
         opens "$host" 2>opened && return
         reason="restic cannot open the backup at $1: $(grep -m 1 . opened || echo 'no answer')."
         ! grep -qE 'invalid data|ciphertext|no key found|Unmarshal' opened || reason="$reason If it was overwritten, open it under Files on the web page, and choose Undo damage."
+        ! grep -q x509 opened || reason="$reason Away from home, that may be somebody else's ring. If a board was revoked, the ring has a new certificate authority: choose Back up this computer on the web page again."
         [ "$system" != mac ] || reason="$reason In System Settings, Privacy & Security, Local Network may have to allow it."
         ;;
     esac

@@ -1,6 +1,6 @@
 # Sets up the daily backup with Windows PowerShell 5.1 or later. Running it again is harmless.
 # The web page passes the values, and the text of job.ps1. Only its user can read LOCALAPPDATA.
-param([string]$bucket, [string]$folder, [string]$exists, [string]$access_key, [string]$secret_key, [string]$addresses, [string]$job)
+param([string]$bucket, [string]$folder, [string]$exists, [string]$access_key, [string]$secret_key, [string]$addresses, [string]$authority, [string]$job)
 $ErrorActionPreference = 'Continue'
 function Save([string]$name, [string[]]$lines) { [IO.File]::WriteAllLines("$dir/$name", $lines) }
 function Load([string]$name) { if ([IO.File]::Exists("$dir/$name")) { [IO.File]::ReadAllLines("$dir/$name") } }
@@ -42,9 +42,9 @@ try {
     }
     $dir = [IO.Directory]::CreateDirectory("$env:LOCALAPPDATA/roundel/backups/$bucket").FullName
     try { [IO.File]::Open("$dir/lock", 'OpenOrCreate', 'ReadWrite', 'None').Close() } catch { throw 'A backup is running. Paste this again when it has ended.' }
-    Save addresses $addresses.Split(' '); Save program (& $findRestic)
+    Save addresses $addresses.Split(' '); Save program (& $findRestic); Save authority.crt $authority
     # restic may not resolve a name that curl does.
-    $address = curl.exe -q -4ks --noproxy '*' -m 20 -o "$dir/answer" -w '%{remote_ip}:%{remote_port}' "https://$(@(Load addresses)[0])/healthz"
+    $address = curl.exe -q -4s --noproxy '*' -m 20 -o "$dir/answer" -w '%{remote_ip}:%{remote_port}' --cacert "$dir/authority.crt" --ssl-revoke-best-effort --connect-to "::$(@(Load addresses)[0])" https://roundel.local/healthz
     Save host $(if ("$address" -match '^\d') { $address } else { @(Load addresses)[0] })
     Save restic.new.ps1 @(
         '$address, $program = "host", "program" | ForEach-Object { [IO.File]::ReadAllText("$PSScriptRoot/$_").Trim() }'
@@ -52,7 +52,7 @@ try {
         'if ("$args" -eq "--program") { return $program }'
         "`$env:AWS_ACCESS_KEY_ID, `$env:AWS_SECRET_ACCESS_KEY, `$bucket = '$access_key', '$secret_key', '$bucket'"
         '$global:LASTEXITCODE = 1'
-        '& $program --insecure-tls --repo "s3:https://${address}/$bucket" --password-file "$PSScriptRoot/password" @args'
+        '& $program --cacert "$PSScriptRoot/authority.crt" --repo "s3:https://${address}/$bucket" --password-file "$PSScriptRoot/password" @args'
         'Remove-Item env:AWS_ACCESS_KEY_ID, env:AWS_SECRET_ACCESS_KEY'
         'exit $LASTEXITCODE')
     Set-ExecutionPolicy Bypass -Scope Process -Force

@@ -1,7 +1,7 @@
 # Sets up the daily backup on Linux or macOS. Running it again is harmless. The web page puts these
 # variables before it, and a function `job` that prints job.sh.
 # shellcheck shell=sh
-: "${system:?}" "${bucket:?}" "${folder?}" "${exists?}" "${access_key:?}" "${secret_key:?}" "${addresses:?}"
+: "${system:?}" "${bucket:?}" "${folder?}" "${exists?}" "${access_key:?}" "${secret_key:?}" "${addresses:?}" "${authority:?}"
 set -eu
 umask 077
 directory=.config/roundel/backups/$bucket
@@ -33,7 +33,7 @@ open_repository() {
 }
 
 cd
-restic --insecure-tls version || fail 'Install restic 0.13 or later, and paste this again.'
+restic version | grep -Ev '^restic 0\.([0-9]|1[0-2])\.' || fail 'Install restic 0.13 or later, and paste this again.'
 curl --aws-sigv4 aws --version >/dev/null || fail 'Install curl 7.75 or later, and paste this again.'
 case $folder in /*) chosen=$folder ;; *) chosen=./$folder ;; esac
 chosen=$(cd "$chosen" && [ "$(find . -type f ! -name .DS_Store ! -name desktop.ini -print -quit)" ] && pwd) ||
@@ -44,15 +44,16 @@ cd "./$directory"
 (flock -n 9 || perl -e 'open L, ">&=9"; exit !flock L, 6') 9>lock 2>/dev/null || fail 'A backup is running. Paste this again when it has ended.'
 printf '%s\n' "${program%/*}" >path
 echo "$addresses" | tr ' ' '\n' >addresses
+printf '%s\n' "$authority" >authority.crt
 # restic may not resolve a name that curl does.
-{ curl -q -4ks --noproxy '*' -m 20 -o /dev/null -w '%{remote_ip}:%{remote_port}' "https://${addresses%% *}/healthz" | grep '^[0-9]' || head -n 1 addresses; } >host
+{ curl -q -4s --cacert authority.crt --noproxy '*' -m 20 -o /dev/null -w '%{remote_ip}:%{remote_port}' "https://${addresses%% *}/healthz" | grep '^[0-9]' || head -n 1 addresses; } >host
 {
     printf '%s\n' '#!/bin/sh' "bucket='$bucket'" "export AWS_ACCESS_KEY_ID='$access_key' AWS_SECRET_ACCESS_KEY='$secret_key'"
     cat <<'END'
 unset RESTIC_PASSWORD_COMMAND RESTIC_REPOSITORY_FILE AWS_SESSION_TOKEN
 export RESTIC_REPOSITORY="s3:https://${ROUNDEL_HOST:-$(cat "${0%/*}/host")}/$bucket" RESTIC_PASSWORD_FILE="${0%/*}/password"
 PATH=$(cat "${0%/*}/path"):$PATH:/usr/local/bin
-exec restic --insecure-tls "$@"
+exec restic --cacert "${0%/*}/authority.crt" "$@"
 END
 } >restic.new
 job >run.new
