@@ -63,10 +63,10 @@ pub enum Refusal {
 
 impl Refusal {
     fn wording(self, name: &str) -> Wording {
-        const USE_TLS: &str =
-            "Change http:// to https:// in that program, and let it accept the ring's certificate.";
-        const OPTIONS: &str = "A drive on Linux needs davs://, restic `--insecure-tls`, and rclone \
-                               `--no-check-certificate`.";
+        const USE_TLS: &str = "Change http:// to https:// in that program, and give it the \
+                               certificate authority under Access.";
+        const OPTIONS: &str = "A drive on Linux needs davs://, restic `--cacert FILE`, and rclone \
+                               `--ca-cert FILE`.";
         let (cause, advice, details) = match self {
             Refusal::PrivateRing => (
                 ", because a private ring needs https",
