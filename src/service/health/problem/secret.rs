@@ -93,7 +93,9 @@ impl SecretKind {
                 "Replace each key that is marked under Access",
                 format!(
                     "That concerns {names}. For a computer, choose Replace the key under Backups. \
-                     For another program, enter the new key there, and revoke the old one."
+                     For another program, enter the new key there, and revoke the old one. The \
+                     ring's certificate authority was replaced as well, so give each program and \
+                     device the new one under Access, and remove the old one."
                 ),
             ),
             SecretKind::Target => (
