@@ -50,17 +50,13 @@ def send(
     url: str,
     headers: dict[str, str] | None = None,
     body: str = "",
-    verify: bool = True,
     status: int = 200,
 ) -> str:
     """Sends a request, checks the status of the response, and returns its body."""
     parts = urlsplit(url)
     assert parts.netloc == ENDPOINT, f"{url} is not on the board"
     if parts.scheme == "https":
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        if not verify:
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
+        context = ssl.create_default_context(cadata=AUTHORITY)
         connection = http.client.HTTPSConnection(ENDPOINT, timeout=10, context=context)
     else:
         connection = http.client.HTTPConnection(ENDPOINT, timeout=10)
@@ -74,13 +70,14 @@ def send(
 
 
 ADMIN = run(ROUNDEL, "key", "token", "--scope", "admin", "--expires", "1d", "--key", KEY_FILE)
+AUTHORITY = run(ROUNDEL, "certificate", "authority", "--node", ENDPOINT, "--key", KEY_FILE)
 
 
 def call(method: str, /, **params: object) -> Any:
     """Calls a JSON-RPC method as the owner."""
     headers = {"Authorization": f"Bearer {ADMIN}", "Content-Type": "application/json"}
     request = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
-    response = json.loads(send("POST", f"https://{ENDPOINT}/rpc", headers, request, verify=False))
+    response = json.loads(send("POST", f"https://{ENDPOINT}/rpc", headers, request))
     assert "result" in response, f"{method}: {response}"
     return response["result"]
 
@@ -127,8 +124,7 @@ def check_home_assistant_sensor(heading: str) -> None:
     sensor = configs(recipe(heading))[0]["sensor"][0]
 
     def poll(status: int) -> str:
-        verify = sensor.get("verify_ssl", True)
-        return send("GET", sensor["resource"], sensor.get("headers"), verify=verify, status=status)
+        return send("GET", sensor["resource"], sensor.get("headers"), status=status)
 
     call("put", key="sensor/attic", value=23.5)
     body = poll(200)
@@ -157,7 +153,7 @@ def check_home_assistant_backup() -> None:
     bucket, key = sensor["resource"].split("/")[-2:]
 
     def poll(method: str, status: int) -> str:
-        return send(method, sensor["resource"], sensor["headers"], "", sensor["verify_ssl"], status)
+        return send(method, sensor["resource"], sensor["headers"], "", status=status)
 
     call("set_bucket", bucket=bucket)
     expect(render(sensor["availability"], value=poll("GET", 404)), "False")
@@ -176,7 +172,7 @@ def check_home_assistant_command() -> None:
     headers = command["headers"] | {"Content-Type": command["content_type"]}
     for data in [action["data"], {"key": "Küche/50% + more?", "value": "21"}]:
         url, body = render(command["url"], **data), render(command["payload"], **data)
-        send(command["method"].upper(), url, headers, body, command.get("verify_ssl", True))
+        send(command["method"].upper(), url, headers, body)
         expect(stored(data["key"]), data["value"])
 
 
@@ -223,6 +219,7 @@ def scrape(heading: str, directory: Path) -> set[str]:
     """Validates a recipe's prometheus.yml, scrapes the board, and returns the metrics' names."""
     text = recipe(heading)
     shutil.copy(ALERTS, directory)
+    (directory / "roundel-ca.crt").write_text(AUTHORITY)
     (directory / "prometheus.yml").write_text(blocks(text, "yaml")[0])
     run(PROMTOOL, "check", "config", directory / "prometheus.yml")
     job = configs(text)[0]["scrape_configs"][0]
@@ -231,8 +228,8 @@ def scrape(heading: str, directory: Path) -> set[str]:
     if "authorization" in job:
         headers["Authorization"] = f"Bearer {job['authorization']['credentials']}"
     url = f"{job.get('scheme', 'http')}://{job['static_configs'][0]['targets'][0]}/metrics"
-    verify = not job.get("tls_config", {}).get("insecure_skip_verify")
-    return set(re.findall(r"(?m)^\w+", send("GET", url, headers, verify=verify)))
+    expect(job.get("tls_config"), {"ca_file": "roundel-ca.crt"} if "scheme" in job else None)
+    return set(re.findall(r"(?m)^\w+", send("GET", url, headers)))
 
 
 def check_alerts() -> list[str]:

@@ -16,6 +16,7 @@ fn clients_of_the_manuals_proxy_get_no_rights_from_its_address() {
     let recipe = &manual[manual.find("location / {").unwrap()..];
     let recipe =
         recipe[..recipe.find("```").unwrap()].replace("192.168.1.7:38400", "'$ROUNDEL_NODE'");
+    let recipe = recipe.replace("/etc/nginx/roundel-ca.crt", "'$SSL_CERT_FILE'");
     let (lab, nginx) = (Site::lab("proxy"), installed("nginx/usr/sbin/nginx"));
     let site = Site::start(&lab, "");
     site.run(&script(&format!(
