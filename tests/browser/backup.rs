@@ -190,7 +190,16 @@ fn replace_the_keys_after_a_leak(browser: &Browser, root: &Path) {
     browser.go("access");
     browser.click("#key-replace");
     browser.save_form();
-    browser.click("#notice-close");
+    browser.wait_for_text("#notice[open]", "new certificate authority");
+    crate::file::answer(browser, "Reload this page", "#sure-go");
+    browser.wait_for_text("#main-content", "ERR_CERT_AUTHORITY_INVALID");
+    browser.click("#details-button");
+    let errors = browser.console_errors();
+    assert!(
+        errors.iter().all(|it| it.contains("ERR_CERT")),
+        "{errors:?}"
+    );
+    browser.click("#proceed-link");
     browser.go("overview");
     crate::access::press(browser, "guess your password", "Keep…");
     crate::file::answer(browser, "Keep password?", "#sure-go");
@@ -214,7 +223,7 @@ fn upload_command(browser: &Browser) -> String {
         .run("return [...document.querySelectorAll('#notice code')].map((it) => it.textContent)");
     let [url, user, password] = [0, 1, 2].map(|it| shown[it].as_str().unwrap());
     browser.click("#notice-close");
-    format!("curl -fksu {user}:{password} -T block {url}")
+    format!("curl --cacert $backup/authority.crt -fsu {user}:{password} -T block {url}")
 }
 
 /// A phone gets a key for its own bucket. Returns the command with which it uploads.

@@ -441,7 +441,7 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
         browser.open("https://10.0.0.1:38400/presentation#/data/files/photos/");
         press(&browser, "Share link page.html");
         let link = create(&browser, "files-share").remove(0);
-        let target = link.strip_prefix("http://10.0.0.1:38400").unwrap();
+        let target = link.strip_prefix("https://10.0.0.1:38400").unwrap();
         assert!(get_as_visitor(target).body.contains("Stored"));
         assert_eq!(get_as_visitor("/files/photos/page.html").status, 401);
 

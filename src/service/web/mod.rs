@@ -247,6 +247,7 @@ mod tests {
                 // The job's scripts also have variables without braces, and patterns for a scheme.
                 let is_script = name.starts_with("backup-");
                 let own = rest.starts_with("//${")
+                    || (is_script && rest.starts_with("//roundel.local/"))
                     || (is_script && (rest.starts_with("//$") || text[..at].ends_with("*:")));
                 assert!(!scheme || namespace || own, "{name}: {before} {rest}");
             }
