@@ -126,11 +126,12 @@ def check_home_assistant_sensor(heading: str) -> None:
     def poll(status: int) -> str:
         return send("GET", sensor["resource"], sensor.get("headers"), status=status)
 
-    call("put", key="sensor/attic", value=23.5)
+    key = sensor["resource"].split("/kv/")[1]
+    call("put", key=key, value=23.5)
     body = poll(200)
     expect(render(sensor["availability"], value=body), "True")
     expect(render(sensor["value_template"], value=body), "23.5")
-    call("remove", key="sensor/attic")
+    call("remove", key=key)
     expect(render(sensor["availability"], value=poll(404)), "False")
 
 
@@ -185,6 +186,9 @@ def check_esphome() -> None:
 
     get = configs(recipe("Read a setting"))[0]["interval"][0]["then"][0]["http_request.get"]
     call("put", key="heating/target", value=20.5)
+    send("GET", get["url"], status=401)
+    (prefix,) = re.findall(r"roundel share keys:(\S+) --public", recipe("Read a setting"))
+    call("set_published", prefix=prefix, public=True)
     # ESPHome's parse_number rejects anything after the number, even a newline.
     expect(send("GET", get["url"]), "20.5")
 
@@ -261,6 +265,7 @@ def main(directory: Path) -> None:
     queries = check_alerts() + check_dashboard(directory)
     metrics = set(re.findall(r"roundel_\w+", " ".join(queries)))
     check_home_assistant_sensor("Read a key")
+    check_home_assistant_sensor("Read a published key")
     check_home_assistant_health()
     check_home_assistant_backup()
     check_home_assistant_command()
@@ -270,7 +275,7 @@ def main(directory: Path) -> None:
 
     call("set_private", on=True)
     send("GET", f"http://{ENDPOINT}/metrics", status=401)
-    check_home_assistant_sensor("Read a key of a private ring")
+    check_home_assistant_sensor("Read a key")
     expect(sorted(metrics - scrape("Scrape a private ring", directory)), [])
 
     expect(list(UNTESTED), [])

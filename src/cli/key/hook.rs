@@ -24,8 +24,8 @@ const TARGETS: [(&str, &str); 4] = [
     group = clap::ArgGroup::new("action").required(true),
     after_help = "\
 Prints a secret URL that any device on the LAN can request with GET or POST. The URL is shown only \
-once, and works with the address of any board. Requires a confirmed ring and admin access: run it \
-on a board, or add --key FILE.
+once, and works with the address of any board. Requires admin access: run it on a board, or after \
+`roundel login`.
 
 Examples:
   roundel key hook doorbell --count door/rings

@@ -70,8 +70,7 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         out.flush()?;
         note(
             "backup programs and drives that use http:// are refused from now on. Give each \
-             https:// instead, let it accept the certificate (restic: --insecure-tls), and try a \
-             backup",
+             https:// and the file of `roundel certificate authority`, and try a backup",
         );
     }
     Ok(())

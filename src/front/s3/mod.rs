@@ -114,7 +114,7 @@ async fn admit(
     // Any page can sign with a fixed pair, so only Host and Origin keep other sites out.
     let is_secret = !access::is_fixed(&authorization.access_key);
     if let Some(reason) = host.foreign.filter(|_| !is_secret) {
-        let message = format!("{reason}. An S3 key of a confirmed ring has no such limit");
+        let message = format!("{reason}. A key from `roundel key s3` has no such limit");
         return Err(Error::new(Code::AccessDenied, message));
     }
     *is_presigned = is_secret && authorization.expires_s.is_some();

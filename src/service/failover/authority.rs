@@ -70,7 +70,7 @@ impl RingAuthority<'_> {
 
     /// Returns whether a revoked board, or whoever has a leaked cluster key, may have a setting.
     pub(crate) async fn is_exposed<T: Setting>(&self, name: &str) -> bool {
-        self.0.secrets().exposure().await.has::<T>(name)
+        self.0.secrets().exposure().await.has_setting::<T>(name)
     }
 
     /// Stores an authority in place of all others.

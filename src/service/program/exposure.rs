@@ -92,6 +92,12 @@ impl Exposure {
         self.exposed().any(|it| it.listed.id == id)
     }
 
+    /// Returns whether a setting was stored before a revocation. This is for the secrets that the
+    /// ring replaces by itself.
+    pub(crate) fn has_setting<T: Setting>(&self, name: &str) -> bool {
+        T::author_key(&self.program, name).is_some_and(|id| self.has_key(id))
+    }
+
     /// Lists the exposed secrets for `get_credentials`.
     pub(super) fn to_json(&self) -> Value {
         self.exposed().map(Secret::to_json).collect()

@@ -67,6 +67,12 @@ pub(crate) trait Setting: Serialize + DeserializeOwned + Sync {
         )
     }
 
+    /// Returns the id of the cluster key under which a setting was stored, if it exists.
+    fn author_key(program: &Program, name: &str) -> Option<[u8; 8]> {
+        let (definition, _) = program.get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?;
+        Some(definition.author.key)
+    }
+
     /// Parses a definition, if its slot is one of this setting.
     fn read(slot: &Slot, definition: &Definition) -> Option<Self> {
         let Table(kind, prefix) = Self::TABLE;

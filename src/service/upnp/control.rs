@@ -179,7 +179,7 @@ impl Service {
                  owner"
             }
             Caller::Stranger { .. } if self.keys().access.has_owner() => {
-                "on a confirmed ring, a UPnP client on another machine can only read; to write, \
+                "in a ring with an owner, a UPnP client on another machine can only read; to write, \
                  create a webhook under Access on the web page, and request its URL"
             }
             Caller::Stranger { .. } => {

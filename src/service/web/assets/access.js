@@ -223,8 +223,8 @@ export async function makeBackupKey(bucket, scope) {
  */
 export function newS3Key(proposed, proposedProgram = 'restic') {
   const keep = retention.keepField();
-  // Without a cluster key there are no S3 keys, and boards accept a fixed pair instead.
-  const isKeyed = owner.current().access === 'keyed';
+  // An open ring has no S3 keys, and accepts a fixed pair instead.
+  const isKeyed = !owner.isOpen();
   const when = () => isKeyed;
   /** @type {(values: any) => boolean} */
   const writesBucket = (values) => values.reach === 'bucket' && values.scope === 'write';
@@ -252,7 +252,7 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
       const hasFiles = Boolean(bucket) && (await call('_list_objects', { bucket, delimiter: '', limit: 1 })).objects.length > 0;
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
       reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [
-        isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'These commands work until the ring gets a cluster key.',
+        isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'This ring is open, so it needs no key of its own.',
         ...await s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope, hasFiles, program),
         ...hasFiles && scope === 'write' ? [`${bucket} has files already, so the last line only lists it. Run your own backup command with ${program === 'restic' ? 'this key' : `the remote roundel-${bucket}`}. A stopped backup is reported until it uploads something new.`] : [],
         failover.advice()]);

@@ -41,7 +41,7 @@ export function start() {
 }
 
 export async function load() {
-  const isKeyed = owner.current().access === 'keyed';
+  const isKeyed = !owner.isOpen();
   byId('file-connect').hidden = isKeyed ? !owner.rules() : !owner.writes();
   byId('file-computer').hidden = !isKeyed;
   byId('file-phone').hidden = !isKeyed || !owner.rules();

@@ -26,7 +26,7 @@ const STEPS = {
 const urlFor = (system) => `${access.origin().replace(/^http/, system === 'linux' ? 'dav' : 'http')}/dav/`;
 
 export function connect() {
-  const isKeyed = owner.current().access === 'keyed';
+  const isKeyed = !owner.isOpen();
   const when = () => isKeyed;
   /** @type {(values: import('./dialog.js').Values) => boolean} */
   const writes = (values) => values.bucket !== '' && values.scope === 'write';
@@ -49,7 +49,7 @@ export function connect() {
       const url = urlFor(system) + (bucket ? `${bucket}/` : '');
       reveal('Connect a drive', [...key ? await authority.offer(access.host()) : [], STEPS[system], copyable(url),
         ...(key ? ['User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key)]
-          : ['No password is needed until the ring gets a cluster key.']),
+          : ['This ring is open, so it needs no password.']),
         failover.advice()]);
     },
   });

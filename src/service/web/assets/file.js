@@ -261,7 +261,7 @@ function showSelection() {
 
 function showControls() {
   const bucket = currentBucket();
-  const isKeyed = owner.current().access === 'keyed';
+  const isKeyed = !owner.isOpen();
   byId('file-new-bucket').hidden = !owner.storesFiles() || folder.bucket !== '';
   for (const id of ['file-upload', 'file-upload-folder', 'file-new-folder']) byId(id).hidden = !mayUpload();
   byId('file-public').hidden = !bucket || folder.key !== '' || !owner.rules() || !isKeyed;

@@ -38,7 +38,7 @@ export const expectsWrites = () => Boolean(state?.buckets.length);
 export async function load() {
   state = owner.rules() && owner.current().access === 'keyed' ? await poll('_get_notifications') ?? state : null;
   byId('notify-new').hidden = !state;
-  report('notify-empty', !state ? 'The owner of a confirmed ring can set this up.'
+  report('notify-empty', !state ? 'The owner can set this up after logging in.'
     : state.targets.length ? '' : 'Nobody is told yet when a board or a disk fails, the ring is full or a backup stops.');
   render(byId('notify-rows'), targets() ?? null, () => (targets() ?? []).map(rowOf));
   onChange();

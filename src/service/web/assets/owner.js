@@ -46,8 +46,11 @@ export const isLocked = 'locked' in document.body.dataset;
 /** Whether the reader may change items. */
 export const writes = () => session.may !== 'read';
 
+/** Whether the ring has `open = true`, and so never gets an owner or S3 keys. */
+export const isOpen = () => session.access === 'open';
+
 /** Whether the reader may change files. Only an open ring lets a guest do that. */
-export const storesFiles = () => writes() && (!session.guest || session.access === 'open');
+export const storesFiles = () => writes() && (!session.guest || isOpen());
 
 /** Whether the reader may read only the keys that are published. */
 export const isRestricted = () => session.guest === true && ['keyed', 'closed'].includes(session.access);
