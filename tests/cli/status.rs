@@ -18,7 +18,7 @@ fn board_that_has_just_begun_to_wait_is_shown_as_waiting() {
             _ => error(-32_601, Value::Null),
         });
         let printed = text(&fake.run(&["status"]).stdout);
-        let is_waiting = printed.contains("until this board has joined");
+        let is_waiting = printed.contains("while this board waits");
         assert_eq!(is_waiting, subject.is_some(), "{printed}");
     }
 }

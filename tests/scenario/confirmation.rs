@@ -273,5 +273,5 @@ fn closed_board_that_a_confirmation_has_left_out_returns_with_one_accept() {
     accept(&mut world, 0, 2);
     world.converge(&all(3), SECOND * 30);
     assert_eq!(access(&world, 2), Access::Keyed);
-    assert_eq!(world.get(2, "lamp").unwrap(), "on");
+    assert_eq!(world.get(2, "lamp").unwrap(), "\"on\"");
 }

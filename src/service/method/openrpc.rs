@@ -14,8 +14,8 @@ const TYPES: [(&str, &str); 9] = [
         "string",
         "access_key action address admit after allow as at base64 bucket bytes_base64 certificate \
          code cond consistency count delimiter dest disk dismiss enc encoding event fingerprint \
-         grant group head_base64 id invitation key kind label lang language method mode name node \
-         origin password path peer pem prefix report scope secret service share site split \
+         grant group head_base64 host id invitation key kind label lang language method mode name \
+         node origin password path peer pem prefix report scope secret service share site split \
          sponsoring_node src store target text through to type unshare url user usn value_base64 \
          version zone",
     ),

@@ -5,6 +5,8 @@ const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_
 /// Built-in methods that are newer than scripts. An owner may already use such a name, so a script
 /// or an alias takes precedence, and the page and the command line call them as `_name`.
 pub(super) const ADDED: &[&str] = &[
+    "get_authority",
+    "drop_old_certificates",
     "get_published",
     "set_published",
     "get_backups",

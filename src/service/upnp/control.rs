@@ -179,8 +179,8 @@ impl Service {
                  owner"
             }
             Caller::Stranger { .. } if self.keys().access.has_owner() => {
-                "in a ring with an owner, a UPnP client on another machine can only read; to write, \
-                 create a webhook under Access on the web page, and request its URL"
+                "in a ring with an owner, a UPnP client on another machine can only read; to \
+                 write, create a webhook under Access on the web page, and request its URL"
             }
             Caller::Stranger { .. } => {
                 "only clients on this board's LAN may write; connect from there"

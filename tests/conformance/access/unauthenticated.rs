@@ -237,8 +237,8 @@ async fn soap_refusal_names_a_step_that_the_user_of_a_control_point_can_take() {
         (Access::Provisional, false, put, "soap_writes = true"),
         (Access::Keyed, false, put, "webhook"),
         (Access::Keyed, true, put, "webhook"),
-        (Access::Open, false, leave, "on the board itself"),
-        (Access::Open, true, leave, "on the board itself"),
+        (Access::Open, false, leave, "`sudo roundel leave`"),
+        (Access::Open, true, leave, "`sudo roundel leave`"),
     ] {
         let harness = harness_with(access, None, move |env| {
             env.entrance.soap_writes = soap_writes;
