@@ -7,7 +7,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use roundel_proto::keyring::StoredKeyring;
-use roundel_runtime::datadir::{DataDir, make, write_atomically};
+use roundel_runtime::datadir::{DataDir, make, remove_secret, write_secret};
 use roundel_runtime::keyring::read_text;
 use roundel_runtime::owner::remove_password;
 use roundel_security::key::ClusterKey;
@@ -32,7 +32,7 @@ pub fn import(data: &Path, key: &ClusterKey) -> io::Result<()> {
     if !changes_key {
         return install(data, key);
     }
-    write_atomically(&data.join(PENDING), key.to_text().as_bytes())?;
+    write_secret(&data.join(PENDING), key.to_text().as_bytes())?;
     match DataDir::lock(data) {
         Ok(directory) => finish(&directory),
         // The running board may be an older release, which does not know the pending file.
@@ -47,19 +47,18 @@ pub(super) fn finish(directory: &DataDir) -> io::Result<()> {
         return Ok(());
     };
     install(data, &key)?;
-    fs::remove_file(pending)?;
-    fs::File::open(data)?.sync_all()
+    remove_secret(&pending)
 }
 
 fn install(data: &Path, key: &ClusterKey) -> io::Result<()> {
-    write_atomically(&data.join("cluster.key"), key.to_text().as_bytes())?;
+    write_secret(&data.join("cluster.key"), key.to_text().as_bytes())?;
     // At startup a key file older than the current key is ignored, so update the keyring too.
     let Some(stored) = stored_keyring(data).filter(|it| it.keyring.current != *key) else {
         return Ok(());
     };
     remove_password(data)?;
     let text = stored.imported(key.clone()).to_text();
-    write_atomically(&data.join("keyring"), text.as_bytes())
+    write_secret(&data.join("keyring"), text.as_bytes())
 }
 
 #[cfg(test)]

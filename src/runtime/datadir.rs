@@ -177,6 +177,27 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
+/// As [`write_atomically`], and overwrites the old contents. They would otherwise stay in the
+/// disk's free space, where erasing the board does not reach them.
+///
+/// # Errors
+/// Any I/O error of the replacement.
+pub fn write_secret(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    crate::overwrite::after(path, || write_atomically(path, bytes))
+}
+
+/// Durably removes a file, and overwrites its contents.
+///
+/// # Errors
+/// Any I/O error of the removal.
+pub fn remove_secret(path: &Path) -> io::Result<()> {
+    let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    crate::overwrite::after(path, || {
+        fs::remove_file(path)?;
+        File::open(directory)?.sync_all()
+    })
+}
+
 /// Simulates an atomic replacement that is interrupted after each of its steps. `check` receives
 /// whether the new contents should be visible, and a description of the step.
 #[cfg(test)]
@@ -289,5 +310,21 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"2");
         assert_eq!(mode(&path), 0o600);
         assert_eq!(fs::read_dir(temp.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn replaced_or_removed_secret_is_overwritten_unless_it_has_another_name() {
+        let temp = tempfile::tempdir().unwrap();
+        let (path, backup) = (temp.path().join("keyring"), temp.path().join("backup"));
+        let contents = ["one", "two", "six"].map(|text| {
+            write_secret(&path, text.as_bytes()).unwrap();
+            if text == "two" {
+                fs::hard_link(&path, &backup).unwrap();
+            }
+            File::open(&path).unwrap()
+        });
+        remove_secret(&path).unwrap();
+        let contents = contents.map(|file| io::read_to_string(file).unwrap());
+        assert_eq!(contents, ["\0\0\0", "two", "\0\0\0"]);
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
-use super::datadir::{DataDir, write_atomically};
+use super::datadir::{DataDir, write_secret};
 use super::owner::Keeper;
 use roundel_base::limit;
 
@@ -151,7 +151,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
         .zip(old)
         .is_some_and(|(line, old)| old.contains(line));
     let date = fs::metadata(path).and_then(|it| it.modified()).ok();
-    write_atomically(path, text.as_bytes())?;
+    write_secret(path, text.as_bytes())?;
     match date.filter(|_| stays) {
         Some(date) => fs::File::open(path)?.set_modified(date),
         None => Ok(()),

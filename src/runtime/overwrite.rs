@@ -91,6 +91,18 @@ pub(crate) fn destroy(trees: &[PathBuf], on_written: &mut dyn FnMut(u64)) -> io:
     })
 }
 
+/// Runs `unlink`, which durably replaces or removes a file, and then overwrites the old file unless
+/// it has another name. The change has succeeded by then, so a failure to overwrite is no error.
+pub(crate) fn after(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let found = fs::symlink_metadata(path).ok().filter(Metadata::is_file);
+    let old = found.and_then(|it| open(path, &it).ok());
+    unlink()?;
+    if let Some(old) = old.filter(|it| it.metadata().is_ok_and(|it| it.nlink() == 0)) {
+        let _ = overwrite(&old, &mut |_| {});
+    }
+    Ok(())
+}
+
 /// Durably writes zeros to a range of a file, and passes the bytes of each step to `on_written`.
 pub(crate) fn write_zeros(
     file: &File,

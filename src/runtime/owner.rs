@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use super::datadir::write_atomically;
+use super::datadir::{remove_secret, write_secret};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::limit;
 use roundel_base::owner::{Credential, Refused};
@@ -232,7 +232,7 @@ impl Keeper {
         let mut file_generation = self.lock_file();
         drop(self.owner_in(generation)?);
         let text = format!("{FORMAT} {} {}\n", credential.version, credential.phc);
-        write_atomically(&self.path, text.as_bytes())
+        write_secret(&self.path, text.as_bytes())
             .map_err(|error| OwnerError::Storage(error.kind()))?;
         *file_generation = generation;
         let mut owner = self.owner_in(generation)?;
@@ -291,11 +291,10 @@ pub fn remove_password(directory: &Path) -> io::Result<()> {
 
 /// Deletes a file durably, if it exists.
 fn remove_file(path: &Path) -> io::Result<()> {
-    if !fs::exists(path)? {
-        return Ok(());
+    match fs::exists(path)? {
+        true => remove_secret(path),
+        false => Ok(()),
     }
-    fs::remove_file(path)?;
-    fs::File::open(path.parent().ok_or(io::ErrorKind::InvalidInput)?)?.sync_all()
 }
 
 fn random<const N: usize>() -> Result<[u8; N], OwnerError> {
