@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage};
 use zeroize::Zeroizing;
 
-use super::datadir::write_atomically;
+use super::datadir::write_secret;
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
 use roundel_base::sync::lock;
@@ -59,7 +59,10 @@ struct State {
     is_shared: bool,
     /// The certificate of 583784b, for as long as the ring keeps it.
     old: Option<Vec<u8>>,
-    /// For local names and private addresses.
+    /// For local names. BoringSSL, which gRPC uses, refuses a certificate with an IP address if its
+    /// authority is constrained, so this has none.
+    named: Leaf,
+    /// For private addresses, and the same names.
     local: Leaf,
     /// Self-signed, for the hosts that no authority may sign for.
     public: Leaf,
@@ -92,6 +95,7 @@ impl Issuer {
                 own: Authority::generate()?,
                 is_shared: false,
                 old: read(&directory.join("certificate.der")).filter(|it| is_self_signed(it, &id)),
+                named: Leaf::default(),
                 local: Leaf::default(),
                 public: Leaf::default(),
             },
@@ -104,7 +108,7 @@ impl Issuer {
             addresses,
             state,
         };
-        if certificates.state.local.der.is_empty() {
+        if certificates.state.named.der.is_empty() {
             let own = certificates.state.own.clone();
             certificates.renew("localhost", Some(&own))?;
         }
@@ -124,7 +128,7 @@ impl Issuer {
 
     /// Returns a certificate for a client that looks only at its key.
     pub(crate) fn any(&self) -> Vec<u8> {
-        lock(&self.0).state.local.der.clone()
+        lock(&self.0).state.named.der.clone()
     }
 
     /// Returns the certificate of 583784b, if the board still presents it.
@@ -153,14 +157,14 @@ impl Certificates {
             self.save();
         }
         // A client can send any name, but can only connect to an address that the board has.
-        let is_own = host.parse::<IpAddr>().is_ok() || self.subject.hosts.contains(host);
+        let is_own = is_address(host) || self.subject.hosts.contains(host);
         let host = if is_own { host } else { "localhost" };
         if let Some(old) = self.state.old.as_ref().filter(|it| lists(it, host)) {
             let (der, signer) = (old.clone(), None);
             return Presented { der, signer };
         }
         let ring = ring.filter(|_| is_local(host));
-        let leaf = self.state.leaf(is_local(host));
+        let leaf = self.state.leaf(host);
         // A board that is starting does not know the ring's authority yet, and keeps its signature.
         let is_outdated = ring.is_some_and(|it| leaf.signer.as_ref() != Some(&it.id));
         if is_outdated || !leaf.hosts.contains(host) {
@@ -170,8 +174,8 @@ impl Certificates {
                 tracing::debug!(%error, "cannot issue a certificate");
             }
         }
-        let is_usual = is_local(host) || self.state.public.der.is_empty();
-        let leaf = self.state.leaf(is_usual);
+        let has_none = self.state.leaf(host).der.is_empty();
+        let leaf = self.state.leaf(if has_none { "localhost" } else { host });
         Presented {
             der: leaf.der.clone(),
             signer: leaf.signer.clone(),
@@ -182,7 +186,10 @@ impl Certificates {
         let mut subject = self.subject.clone();
         let addresses = self.addresses.iter().map(IpAddr::to_string);
         subject.hosts.extend(addresses.chain([host.to_owned()]));
-        let leaf = self.state.leaf(signer.is_some());
+        if is_local(host) && !is_address(host) {
+            subject.hosts.retain(|it| !is_address(it));
+        }
+        let leaf = self.state.leaf(host);
         // Otherwise two addresses that come and go would replace each other's certificate.
         if leaf.hosts.len() < HOSTS_MAX {
             subject.hosts.extend(leaf.hosts.iter().cloned());
@@ -201,7 +208,7 @@ impl Certificates {
     fn save(&self) -> bool {
         let body = postcard::to_vec(&self.state).expect("texts and bytes can be encoded");
         let bytes = [checksum(&self.id, &body).as_bytes(), &body[..]].concat();
-        let saved = write_atomically(&self.path, &bytes);
+        let saved = write_secret(&self.path, &bytes);
         saved
             .inspect_err(|error| tracing::debug!(%error, "cannot save the certificates"))
             .is_ok()
@@ -215,12 +222,17 @@ impl State {
         (sum == checksum(id, body).as_bytes()).then(|| postcard::from_bytes(body).ok())?
     }
 
-    fn leaf(&mut self, is_local: bool) -> &mut Leaf {
-        match is_local {
-            true => &mut self.local,
-            false => &mut self.public,
+    fn leaf(&mut self, host: &str) -> &mut Leaf {
+        match (is_local(host), is_address(host)) {
+            (true, false) => &mut self.named,
+            (true, true) => &mut self.local,
+            (false, _) => &mut self.public,
         }
     }
+}
+
+fn is_address(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok()
 }
 
 fn checksum(id: &Id, body: &[u8]) -> Id {
@@ -270,12 +282,15 @@ mod tests {
         let (temp, document) = (tempfile::tempdir().unwrap(), Identity::generate().unwrap());
         let board = issuer(&document, temp.path());
         let first = board.present("10.0.0.1", None).der;
+        let named = board.present("localhost", None).der;
+        assert!(lists(&named, "localhost") && !lists(&named, "10.0.0.1"));
         let public = board.present("2001:db8::1", None);
         assert!(public.signer.is_none() && lists(&public.der, "attic"));
         let shared = board.share_authority().unwrap();
         let board = issuer(&document, temp.path());
-        for host in ["10.0.0.1", "LOCALHOST", "foreign.local"] {
-            assert_eq!(board.present(host, Some(&shared)).der, first);
+        assert_eq!(board.present("10.0.0.1", Some(&shared)).der, first);
+        for host in ["LOCALHOST", "foreign.local"] {
+            assert_eq!(board.present(host, Some(&shared)).der, named);
         }
         let next = board.share_authority().unwrap();
         assert_ne!(next.id, shared.id);

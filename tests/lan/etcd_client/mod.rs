@@ -85,7 +85,9 @@ fn run_clients_across_kill<'a>(
     let killed = lab.directory().join("killed");
     let mut clients = CLIENTS.map(|(interpreter, script)| {
         // grpc-js sends any host as the TLS server name, and Node.js refuses an IP address there.
-        let needs_names = interpreter == "node" && scheme == "https";
+        // The BoringSSL in Python's gRPC cannot check an address against an authority's limits.
+        let needs_names =
+            (interpreter == "node" || script == "python_grpc.py") && scheme == "https";
         let urls = Vec::from_iter(nodes.iter().map(|node| match needs_names {
             true => format!("{scheme}://{}.local:{}", node.name, node.endpoint().port()),
             false => format!("{scheme}://{}", node.endpoint()),
