@@ -21,7 +21,7 @@ pub fn press(browser: &Browser, problem: &str, label: &str) {
 }
 
 /// Calls a method in the owner's session.
-fn call(browser: &Browser, method: &str, params: Value) -> Value {
+pub fn call(browser: &Browser, method: &str, params: Value) -> Value {
     let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
     let mut response = browser.run_async(&format!(
         "fetch('/rpc', {{method: 'POST', headers: {{'Content-Type': 'application/json'}}, \
@@ -108,6 +108,22 @@ fn assert_tokens_and_their_replacements_do_what_the_form_says(browser: &Browser)
     assert_eq!(create_token(browser), "read-attic read-key");
 }
 
+/// Replaces the key as after a leak, and accepts the certificate of the new authority.
+pub fn replace_cluster_key(browser: &Browser) {
+    browser.click("#key-replace");
+    browser.save_form();
+    browser.wait_for_text("#notice[open]", "new certificate authority");
+    answer(browser, "Reload this page", "#sure-go");
+    browser.wait_for_text("#main-content", "ERR_CERT_AUTHORITY_INVALID");
+    browser.click("#details-button");
+    let errors = browser.console_errors();
+    assert!(
+        errors.iter().all(|it| it.contains("ERR_CERT")),
+        "{errors:?}"
+    );
+    browser.click("#proceed-link");
+}
+
 fn replace_s3_keys(browser: &Browser) {
     for (name, rights) in [
         ("viewer", "read-photos"),
@@ -115,7 +131,9 @@ fn replace_s3_keys(browser: &Browser) {
     ] {
         browser.click(&format!("[aria-label='Replace {name}']"));
         browser.wait_for_text("#form[open]", "same rights: Read only");
-        let pair = create(browser, "access-replacement").join(":");
+        let shown = create(browser, "access-replacement");
+        assert!(shown[2].contains("BEGIN CERTIFICATE"), "the new authority");
+        let pair = shown[..2].join(":");
         assert_eq!(allowed(&format!("-u {pair}"), "dav"), rights);
         browser.wait_for_text("#s3-rows", &format!("{name}-2"));
         browser.click(&format!("[aria-label='Revoke {name}']"));
@@ -168,9 +186,7 @@ fn forms_give_what_they_say_and_replacements_keep_their_rights() {
                 json!({"name": name, "prefix": format!("{name}/")}),
             );
         }
-        browser.click("#key-replace");
-        browser.save_form();
-        browser.click("#notice-close");
+        replace_cluster_key(browser);
         browser.wait_for_text("#hook-rows", "OLDER THAN A REVOCATION");
         browser.wait_for_text("#s3-rows", "OLDER THAN A REVOCATION");
         browser.capture_page("access-exposed", None);
@@ -216,7 +232,7 @@ fn refused_reads_are_published_with_one_question_and_a_guest_then_sees_only_thos
         browser.wait_for_text("#published-rows", "sensor/");
         assert!(reads("sensor/attic") && !reads("alarm"));
         browser.go("overview");
-        press(browser, "may not read the keys", "Keep private…");
+        press(browser, "alarm", "Keep private…");
         answer(browser, "alarm", "#sure-go");
         let banner = "document.getElementById('banner').textContent";
         browser.wait("no problem", &format!("!{banner}.includes('may not read')"));

@@ -188,18 +188,7 @@ fn renew_an_earlier_job(browser: &Browser, root: &Path) {
 /// After a leak, the main buttons replace the keys of the job and of the sheet.
 fn replace_the_keys_after_a_leak(browser: &Browser, root: &Path) {
     browser.go("access");
-    browser.click("#key-replace");
-    browser.save_form();
-    browser.wait_for_text("#notice[open]", "new certificate authority");
-    crate::file::answer(browser, "Reload this page", "#sure-go");
-    browser.wait_for_text("#main-content", "ERR_CERT_AUTHORITY_INVALID");
-    browser.click("#details-button");
-    let errors = browser.console_errors();
-    assert!(
-        errors.iter().all(|it| it.contains("ERR_CERT")),
-        "{errors:?}"
-    );
-    browser.click("#proceed-link");
+    crate::access::replace_cluster_key(browser);
     browser.go("overview");
     crate::access::press(browser, "guess your password", "Keep…");
     crate::file::answer(browser, "Keep password?", "#sure-go");

@@ -86,10 +86,14 @@ impl Device {
         });
         let values = headers.map(|(_, value)| value).chain(&self.password);
         let values = values.cloned().collect();
-        match self.url.as_deref().filter(|url| mask::url(url) != *url) {
-            Some(url) => url_secrets(url, values),
-            None => values,
-        }
+        let Some(url) = self.url.as_deref().filter(|url| mask::url(url) != *url) else {
+            return values;
+        };
+        // A key in the path stays the same when the device gets another address.
+        let segments = Parts::of(url).path.split('/').filter(|it| is_token(it));
+        let mut all = url_secrets(url, values);
+        all.extend(segments.max_by_key(|it| it.len()).map(str::to_owned));
+        all
     }
 }
 
@@ -270,6 +274,18 @@ mod tests {
             let is_shared = old.iter().any(|it| new.contains(it));
             assert_eq!(is_shared, words[0] == "same", "{case}");
         }
+    }
+
+    #[test]
+    fn device_at_another_address_has_the_same_key() {
+        let secrets = |url: &str| {
+            let device = serde_json::json!({"name": "hue", "url": url}).to_string();
+            serde_json::from_str::<Device>(&device).unwrap().secrets()
+        };
+        let old = secrets("http://10.0.0.5/api/aB3dE5fG/");
+        let shares = |url| secrets(url).iter().any(|it| old.contains(it));
+        assert!(shares("http://10.0.0.6:81/api/aB3dE5fG/lights/"));
+        assert!(!shares("http://10.0.0.5/api/hJ7kL9mN/"));
     }
 
     #[test]

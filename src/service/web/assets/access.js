@@ -194,7 +194,8 @@ async function replaceKey(old) {
     async submit(values) {
       const key = await call('_make_s3_key', { name: values.name, scope, bucket: bucket ?? undefined });
       reveal(`S3 key ${values.name}`, ['Access key or user name:', copyable(key.access_key),
-        'Secret or password. Copy it now, because it is not shown again:', copyable(key.secret_key), ...lastStep(old)]);
+        'Secret or password. Copy it now, because it is not shown again:', copyable(key.secret_key),
+        ...old.exposed ? await authority.offerNew(host()) : [], ...lastStep(old)]);
       load();
     },
   });

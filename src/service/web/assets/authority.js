@@ -1,7 +1,7 @@
 // The ring's certificate authority, with which other programs verify the boards.
 
 import { call } from './wire.js';
-import { button, download } from './dom.js';
+import { button, copyable, download } from './dom.js';
 import { ask, reveal } from './dialog.js';
 
 const FILE = 'roundel-ca.crt';
@@ -30,6 +30,17 @@ export async function offer(host) {
   return ['Install the ring’s certificate authority on the device once, so that it recognises every board. Open the file, and trust it for websites. It can vouch only for local names and private addresses.',
     button('Download certificate authority', () => download(FILE, new Blob([pem], { type: 'application/x-x509-ca-cert' })), null, 'Download certificate authority'),
     ...old ? ['Boards that were updated still present their own certificates, which browsers and phones do not recognise.', button('Use only the authority…', dropOld, 'plain', 'Use only the authority')] : []];
+}
+
+/**
+ * Returns the parts of a dialog that give a program the authority which a revocation has made.
+ * @param {string} host
+ */
+export async function offerNew(host) {
+  const { file, save } = await forShell(host);
+  const [, ...buttons] = await offer(host);
+  return ['The ring also has a new certificate authority, and the program fails until it has that. Save it, and give its path to the program in place of the old one:',
+    copyable(`${save}echo ${file}`), ...buttons];
 }
 
 /** @param {string} host */
