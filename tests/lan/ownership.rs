@@ -181,6 +181,52 @@ fn first_bucket_or_secret_names_an_offline_board_and_removes_none() {
 }
 
 #[test]
+fn board_that_has_missed_the_confirmation_closes_when_it_returns() {
+    let lab = Lab::in_memory(ROUNDEL, "missed", 4);
+    let mut nodes = ring::form(&lab, 0..3);
+    nodes[0].put("door", "1").unwrap();
+    wait::until_true("the board has the key", TIMEOUT, || {
+        nodes[2].call("list_items", json!({})).unwrap()["items"][0]["key"] == "door"
+    });
+    nodes[2].kill();
+    nodes[0].call("confirm_cluster", json!({})).unwrap();
+    nodes[2] = Node::start(&lab, 2);
+    wait_for_access(&nodes[2..], "closed");
+    let put = json!({"key": "door", "value": 2, "consistency": "one"});
+    for (method, params) in [("list_items", json!({})), ("put", put)] {
+        let refusal = as_guest(&lab, 3, &nodes[2], method, params).unwrap_err();
+        assert_eq!(refusal.code, UNAUTHORIZED, "{method}");
+    }
+    wait_until_asking(&nodes[0], &nodes[2]);
+    (nodes[0].call("accept_node", json!([nodes[2].id]))).unwrap();
+    ring::wait_for_ring(&nodes, TIMEOUT);
+    assert_eq!(nodes[2].get("door").unwrap(), "1");
+}
+
+#[test]
+fn closed_ring_waits_for_a_board_that_has_left_to_be_updated() {
+    let lab = Lab::in_memory(ROUNDEL, "leaver", 3);
+    let mut nodes = ring::form(&lab, 0..3);
+    let keyring = |board: usize| lab.directory().join(format!("data{}/keyring", board + 1));
+    let unconfirmed = [0, 1, 2].map(|board| fs::read(keyring(board)).unwrap());
+    let photo = json!({"bucket": "photos", "key": "a.jpg", "text": "photo"});
+    nodes[0].call("put_object", photo).unwrap();
+    wait_for_access(&nodes, "keyed");
+    assert!(nodes[2].terminate().success());
+    nodes[..2].iter_mut().for_each(|node| node.kill());
+    (0..3).for_each(|board| fs::write(keyring(board), &unconfirmed[board]).unwrap());
+
+    (0..2).for_each(|board| nodes[board] = Node::start(&lab, board));
+    ring::wait_for_ring(&nodes[..2], TIMEOUT);
+    // A ring without former members confirms itself within half of this.
+    std::thread::sleep(Duration::from_secs(12));
+    assert_eq!(access_of(&nodes[0]), "closed");
+    nodes[2] = Node::start(&lab, 2);
+    ring::wait_for_ring(&nodes, TIMEOUT);
+    wait_for_access(&nodes, "keyed");
+}
+
+#[test]
 fn refused_reads_are_one_problem_until_the_owner_decides() {
     let lab = Lab::in_memory(ROUNDEL, "publish", 3);
     let nodes = ring::form(&lab, 0..2);
@@ -205,6 +251,7 @@ fn refused_reads_are_one_problem_until_the_owner_decides() {
         .iter()
         .for_each(|node| drop(wait_for_alert(node, "reads_refused", false)));
     assert!(share("keys:sensor/a --private").contains("make that prefix private"));
+    assert!(share("keys: --public").contains("would publish all keys"));
     assert!(share("keys:public/ --private").contains("always published"));
 
     // A watch that has begun gets nothing once its prefix is private again.

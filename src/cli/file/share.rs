@@ -122,6 +122,10 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 /// Publishes the keys with a prefix or makes them private, or else lists the published prefixes.
 async fn publish(prefix: &str, args: &Args, out: &mut Out) -> Result<(), Failure> {
     let (method, params) = match (args.public || args.private, prefix) {
+        (true, "") if args.public => {
+            let next = r#"give a prefix, or run `roundel call set_published '["", true]'`"#;
+            return Err(Failure::usage("this would publish all keys", next));
+        }
         (true, _) => (
             "_set_published",
             json!({"prefix": prefix, "public": args.public}),
@@ -137,7 +141,6 @@ async fn publish(prefix: &str, args: &Args, out: &mut Out) -> Result<(), Failure
     let shown = escaped(prefix);
     match (args.client.json, args.public, args.private) {
         (true, ..) => writeln!(out, "{result}")?,
-        (_, true, _) if prefix.is_empty() => writeln!(out, "anybody can now read ALL keys")?,
         (_, true, _) => writeln!(out, "anybody can now read the keys that begin with {shown}")?,
         _ => {
             for prefix in result["prefixes"].as_array().into_iter().flatten() {

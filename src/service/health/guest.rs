@@ -5,7 +5,8 @@
 
 use roundel_base::object::BucketName;
 
-use super::problem::{Guest, Refusal};
+use super::board::Board;
+use super::problem::{Guest, Refusal, Release};
 use super::{Health, Report};
 
 /// Precedes the bucket in the name of such an outcome.
@@ -32,8 +33,16 @@ impl Health<'_> {
     pub(super) fn add_guests(&self, report: &mut Report) {
         let state = self.state();
         let theirs = state.peers.values().flat_map(|it| it.refused_reads.clone());
-        let (theirs, names) = (theirs.collect(), state.key_uses.names_below(OPEN_KEY));
+        let theirs = theirs.flatten().collect();
+        let names = state.key_uses.names_below(OPEN_KEY);
+        let is_older = |id| (state.peers.get(id)).is_some_and(|it| it.refused_reads.is_none());
+        let members = report.overview.members.iter();
+        let older = Vec::from_iter(members.filter(|it| is_older(&it.id)).map(Board::of));
         drop(state);
+        if !older.is_empty() && self.service.keys().access.has_owner() && !self.service.is_private()
+        {
+            report.add(Release::WithoutOwnership(older));
+        }
         let prefixes = self.service.publication().undecided(theirs);
         report.add_all((!prefixes.is_empty()).then_some(Guest::Reads { prefixes }));
         let refused = names.iter().filter(|it| self.key_refusal(it).is_some());

@@ -45,9 +45,10 @@ pub(super) struct Observations {
     has_missed_time: bool,
     #[serde(default)]
     pub(super) has_unused_disk: bool,
-    /// The prefixes that it has refused to unauthenticated clients.
+    /// The prefixes that it has refused to unauthenticated clients. Earlier releases refuse none,
+    /// and omit this.
     #[serde(default)]
-    pub(super) refused_reads: Vec<String>,
+    pub(super) refused_reads: Option<Vec<String>>,
 }
 
 impl Observations {
@@ -115,7 +116,7 @@ impl Health<'_> {
             problems: Some(problems),
             has_unused_disk: self.has_unused_disk(),
             has_missed_time: state.has_missed_time,
-            refused_reads: self.service.publication().refused(),
+            refused_reads: Some(self.service.publication().refused()),
         };
         Some(serde_json::to_vec(&own).ok()?.into())
     }

@@ -159,7 +159,7 @@ impl Publication<'_> {
         let mut others = self.all();
         others.retain(|it| *it != prefix || it == PUBLIC);
         match (others.iter().find(|it| prefix.starts_with(*it)), is_public) {
-            (Some(_), true) => {}
+            (Some(wider), true) if wider == PUBLIC => {}
             (Some(wider), false) if wider == PUBLIC => {
                 return Err(Failure::params(format!(
                     "the keys below '{PUBLIC}' are always published; give them other names"
@@ -170,12 +170,12 @@ impl Publication<'_> {
                     "all keys that begin with {wider:?} are published; make that prefix private"
                 )));
             }
-            (None, true) if others.len() > PUBLISHED_MAX => {
+            (_, true) if others.len() > PUBLISHED_MAX => {
                 return Err(Failure::params(format!(
                     "{PUBLISHED_MAX} prefixes are published, which is the limit; make some private"
                 )));
             }
-            (None, true) => {
+            (_, true) => {
                 let prefix = prefix.clone();
                 (settings.set(&name, &PublishedPrefix { prefix }, context)).await?;
             }

@@ -4,12 +4,13 @@
 //! and when a board with such data joins a ring that has none.
 //!
 //! ```text
-//! provisional ──a password, files, or a member that is closed──▶ closed
+//! provisional ──a password, files, or a member that is closed or has a key of its own──▶ closed
 //! closed ──every member is online, has this release and is past its trial──▶ confirmed
 //! ```
 //!
 //! A confirmation waits for that because it cannot be undone: it would leave out an offline board,
-//! and stop the backups of a release that may yet return.
+//! and stop the backups of a release that may yet return. A board that was stopped for its update
+//! may have left the ring, so a ring with former members waits for `RETURN_TIME` more.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,9 +19,11 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use roundel_base::access::Access;
-use roundel_base::activity::KeyCall;
+use roundel_base::activity::{Activity, KeyCall, Wait};
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::id::Id;
+use roundel_base::internal::{InternalCall, InternalReply};
+use roundel_base::time::Time;
 
 use super::Ownership;
 use crate::{Service, Topic, race};
@@ -29,14 +32,17 @@ use crate::{Service, Topic, race};
 const PERIOD: Duration = Duration::from_secs(2);
 /// A board that has joined has imported its first bucket by then.
 const IMPORT_TIME: Duration = Duration::from_secs(120);
+/// A board that has left the ring to be updated is back by then.
+const RETURN_TIME: Duration = Duration::from_secs(3_600);
 /// The answer of a member that is closed and may be confirmed.
 const READY: &[u8] = &[1];
 
-/// Runs the upkeep. It has no timer in a ring that is confirmed, or that cannot have files.
+/// Runs the upkeep. It has no timer in a confirmed ring, or in one that is complete and has no files.
 pub async fn run(service: Service, mut raised: watch::Receiver<bool>) {
     let (ownership, mut keys) = (Ownership(&service), service.env().entrance.keys.clone());
     let (state, now) = (ownership.state(), || service.now().time);
-    let (mut event_at, mut closed_at) = (now(), None);
+    let (mut event_at, mut closed_at, mut ready_at) = (now(), None, None);
+    let mut left_behind_at = None;
     state
         .is_searching
         .store(*raised.borrow(), Ordering::Relaxed);
@@ -44,11 +50,17 @@ pub async fn run(service: Service, mut raised: watch::Receiver<bool>) {
         let (access, is_raised) = (keys.borrow_and_update().access, *raised.borrow_and_update());
         closed_at = (access == Access::Closed).then(|| closed_at.unwrap_or_else(now));
         let is_busy = match closed_at {
-            Some(since) => ownership.settle(now().since(since) >= PERIOD).await,
+            Some(since) => (ownership.settle(now().since(since) >= PERIOD, &mut ready_at)).await,
             None if access != Access::Provisional => Ok(false),
             None if service.env().owner.is_claimed() => ownership.close().await,
-            None if is_raised => ownership.search(now().since(event_at) < IMPORT_TIME).await,
-            None => Ok(false),
+            None => {
+                let watching = ownership.watch_members(&mut left_behind_at).await;
+                let searching = match is_raised {
+                    true => ownership.search(now().since(event_at) < IMPORT_TIME).await,
+                    false => Ok(false),
+                };
+                watching.and_then(|it| Ok(it | searching?))
+            }
         };
         let pause = PERIOD + service.jitter(PERIOD / 2);
         tokio::select! {
@@ -74,6 +86,20 @@ impl Ownership<'_> {
         self.call(KeyCall::Close).await.map(|()| false)
     }
 
+    /// Closes this board if its ring was confirmed while it was offline. A member that has only
+    /// rotated the key hands it over within a period.
+    async fn watch_members(&self, left_behind_at: &mut Option<Time>) -> Result<bool, CallError> {
+        let (overview, status) = (self.0.overview().await?, self.0.status().await?);
+        let now = self.0.now().time;
+        let is_refused = status.activity == Activity::Waits(Wait::Acceptance);
+        let is_left_behind = is_refused || status.admission.is_left_behind;
+        *left_behind_at = is_left_behind.then(|| left_behind_at.unwrap_or(now));
+        match left_behind_at {
+            Some(since) if now.since(*since) >= PERIOD => self.close().await,
+            _ => Ok(overview.members.iter().any(|it| !it.alive)),
+        }
+    }
+
     /// Closes the ring if it has files. A member of another release may create some at any time.
     async fn search(&self, may_import: bool) -> Result<bool, CallError> {
         match self.0.objects().has_files().await {
@@ -88,7 +114,11 @@ impl Ownership<'_> {
     }
 
     /// Closes the other members. With `may_change_key`, also confirms the ring or ends its pairing.
-    async fn settle(&self, may_change_key: bool) -> Result<bool, CallError> {
+    async fn settle(
+        &self,
+        may_change_key: bool,
+        ready_at: &mut Option<Time>,
+    ) -> Result<bool, CallError> {
         let (overview, status) = (self.0.overview().await?, self.0.status().await?);
         if status.admission.is_released {
             return Ok(false);
@@ -100,13 +130,23 @@ impl Ownership<'_> {
         if !may_change_key || self.0.keys().access != Access::Closed {
             return Ok(true);
         }
-        if is_ready {
-            self.confirm_with_all().await?;
+        let now = self.0.now().time;
+        *ready_at = is_ready.then(|| ready_at.unwrap_or(now));
+        if let Some(since) = *ready_at {
+            if now.since(since) >= RETURN_TIME || !self.has_former_members().await? {
+                self.confirm_with_all().await?;
+            }
         } else if status.admission.has_pairing_key && overview.members.len() > 1 {
             // A key of a closed board lets nobody pair, whatever release the members run.
             self.0.board.call(Call::Rotate { without: None }).await?;
         }
         Ok(true)
+    }
+
+    async fn has_former_members(&self) -> Result<bool, CallError> {
+        let call = Call::Check(InternalCall::Key(KeyCall::Excluded));
+        let reply = self.0.board.call(call).await?;
+        Ok(matches!(reply, Reply::Check(InternalReply::Excluded(boards)) if !boards.is_empty()))
     }
 
     /// Returns whether the member is ready. An earlier release answers with an error.

@@ -161,7 +161,7 @@ fn software() -> Vec<Problem> {
         Release::WithoutCertificate(shed()), Release::WithoutDefinitions(shed(),
             vec!["lamp".into()]),
         Release::WithoutEncryption(board("barn")), Release::WithoutFormat(board("barn")),
-        Release::CannotMerge("shed is offline".into()),
+        Release::WithoutOwnership(shed()), Release::CannotMerge("shed is offline".into()),
     ];
     let strong = [
         Strong::VotersOffline { offline: shed(), voter_count: 2, needed: 1 },

@@ -39,7 +39,8 @@ use roundel_service::exchange::Seal;
 use roundel_service::ownership::CONFIRMED_MARK;
 
 /// Tells the user that a command has confirmed the ring.
-pub(crate) const HAS_OWNER: &str = "this ring now has an owner. Later boards wait until you accept \
+pub(crate) const HAS_OWNER: &str = "this ring now has an owner. If `roundel nodes` lists a board \
+    that is not yours, revoke it with `roundel key revoke`. Later boards wait until you accept \
     them, on the web page or with `roundel key accept`. Other machines and accounts need `roundel \
     login`, except to read the keys below public/";
 

@@ -11,6 +11,7 @@ pub enum Release {
     WithoutScripts(Vec<Board>),
     WithoutStrongKeys(Vec<Board>),
     WithoutCertificate(Vec<Board>),
+    WithoutOwnership(Vec<Board>),
     /// These boards cannot read these definitions.
     WithoutDefinitions(Vec<Board>, Vec<String>),
     /// This private ring refuses a board that cannot encrypt.
@@ -61,6 +62,14 @@ impl Release {
                     "DefinitionsUnreadable",
                     Wording::new(headline, UPDATE, ""),
                 )
+            }
+            Release::WithoutOwnership(boards) => {
+                let wording = Wording::new(
+                    older(boards, "lets anyone on this network read all keys"),
+                    UPDATE,
+                    "In a ring that is not confirmed yet, they can also change keys and files there.",
+                );
+                own("release_without_ownership", "OpenToGuests", wording)
             }
             Release::WithoutDefinitions(boards, names) => {
                 let names = some_of(names.iter().cloned(), names.len());
