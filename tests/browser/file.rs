@@ -424,7 +424,7 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
         browser.fill("#door-new", "correct horse");
         browser.fill("#door-again", "correct horse");
         browser.click("#door-go");
-        browser.wait("a keyed ring", "document.body.matches('.admin.keyed')");
+        browser.wait("the owner", "document.body.matches('.admin')");
         create_bucket(&browser, "photos");
 
         connect_backup_programs(&browser, local.path());

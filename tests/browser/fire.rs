@@ -83,7 +83,7 @@ fn enter(browser: &Browser, fields: &[&str]) {
     browser.wait("the form", "document.getElementById('door')?.open");
     fields.iter().for_each(|it| browser.fill(it, PASSWORD));
     browser.click("#door-go");
-    browser.wait("the login", "document.body.matches('.admin.keyed')");
+    browser.wait("the login", "document.body.matches('.admin')");
 }
 
 fn log_in(browser: &Browser, host: &str) {

@@ -20,6 +20,17 @@ fn is_open(id: &str) -> String {
     format!("document.getElementById({id:?}).open")
 }
 
+/// The owner has chosen to join, so a password alone does not confirm the board's own ring.
+fn assert_password_leaves_the_board_waiting(browser: &Browser) {
+    let body = json!({"code": CODE.trim(), "password": PASSWORD}).to_string();
+    browser.run_async(&format!(
+        "const done = arguments[0]; fetch('/presentation/claim', {{method: 'POST', \
+         headers: {{'Content-Type': 'application/json'}}, body: {body:?}}}).then(() => done())"
+    ));
+    browser.run("location.reload()");
+    browser.wait_for_text("#banner", "This board can also stay a ring of its own");
+}
+
 /// Opens the page, switches to HTTPS, claims the ring and waits until it has a cluster key.
 fn claim(browser: &Browser, ring: &mut Ring) {
     browser.open("http://10.0.0.1:38400/presentation");
@@ -209,6 +220,7 @@ fn separately_claimed_board_joins_ring_from_its_page() {
         browser.click("#sure-go");
         browser.wait("it asks", &has_text("banner", "Waiting for approval"));
         browser.wait_for_text("#banner", "Open that ring");
+        assert_password_leaves_the_board_waiting(&browser);
         browser.open("https://10.0.0.1:38400/presentation");
         browser.wait("it asks", &has_text("banner", "attic asks to join"));
         browser.click("#banner button");

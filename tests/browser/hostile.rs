@@ -47,9 +47,7 @@ fn markup_in_keys_and_values_is_shown_as_text() {
         browser.click("#lookup button");
         browser.wait("an owner", "document.querySelector('.board.owner')");
         assert!(browser.text("#lookup-answer").contains("<img src=x"));
-        ring.board(0).call("confirm_cluster", json!({})).unwrap();
         let label = "Küche <img src=x onerror=\"window.hit=1\">";
-        browser.wait("a keyed ring", "document.body.classList.contains('keyed')");
         browser.click("[aria-label='Label calm-heron']");
         browser.fill("#field-label", label);
         browser.save_form();

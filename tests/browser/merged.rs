@@ -184,7 +184,6 @@ fn webhook_counts(browser: &Browser, board: &Board) {
         let confirmed = board.call("confirm_cluster", json!({}));
         confirmed.map_err(|error| error.to_string())
     });
-    browser.wait("a keyed ring", "document.body.classList.contains('keyed')");
     browser.go("access");
     browser.click("#hook-new");
     browser.wait("the form", "document.getElementById('form').open");
@@ -211,11 +210,11 @@ fn unconfirmed_count_is_not_called_safe_to_repeat(browser: &Browser, board: &mut
 
 /// Checks that a visitor, whose page is on the Overview, sees a map but no way to change it.
 pub fn visitor_can_only_view(browser: &Browser, board: &Board) {
-    let fields = json!({"key": "heating", "fields": {"target": 21}});
+    let fields = json!({"key": "public/heating", "fields": {"target": 21}});
     board.call("set_fields", fields).unwrap();
     browser.go("data");
-    browser.wait_for_text("#items", "heating");
-    browser.click("#items [aria-label='View heating']");
+    browser.wait_for_text("#items", "public/heating");
+    browser.click("#items [aria-label='View public/heating']");
     browser.wait_for_text("#editor-title", "View map");
     browser.wait_for_text("#merged-rows", "21");
     browser.capture_viewport("merged-visitor");

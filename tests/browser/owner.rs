@@ -195,7 +195,7 @@ fn private_ring_shows_only_login_to_visitors() {
         browser.go("access");
         browser.click("#private-switch");
         browser.click("#sure-go");
-        browser.wait_for_text("#private-state", "anybody can read");
+        browser.wait_for_text("#private-state", "anybody can see");
     });
 }
 
@@ -209,7 +209,7 @@ fn claim_locally(ring: &mut Ring) {
 }
 
 #[test]
-fn owner_logs_in_on_any_board_and_confirms_ring() {
+fn first_password_confirms_the_ring_and_works_on_any_board() {
     exclusive(|| {
         let mut ring = Ring::of(&["attic", "cellar", "kitchen"]);
         claim_locally(&mut ring);
@@ -225,14 +225,6 @@ fn owner_logs_in_on_any_board_and_confirms_ring() {
             "the owner",
             &format!("!{LOGIN_OPEN} && {}", has_role("owner")),
         );
-        let banner = "document.getElementById('setup').innerText";
-        let digits = r"/Fingerprint \d{3} \d{3}, 3 boards: compare on every board/";
-        browser.wait("the fingerprint", &format!("{digits}.test({banner})"));
-        browser.capture_page("confirm-banner", Some(600));
-        browser.click("#setup button.strong");
-        browser.wait("the question", "document.getElementById('sure').open");
-        browser.capture_viewport("confirm-ring");
-        browser.click("#sure-go");
         browser.wait("no banner", "document.getElementById('banner').hidden");
         for index in 0..3 {
             until("the board is keyed", DEADLINE, || {

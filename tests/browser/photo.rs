@@ -7,11 +7,13 @@ use roundel_test_support::browser::{Browser, ESCAPE};
 use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
+use crate::access::call;
+use crate::client::claim;
 use crate::file::{choose, press, wait_for_rows};
 use crate::layout::{AXE_VIOLATIONS, OUT_OF_REACH, axe_source};
 use crate::remote::RemoteBoard;
 
-const PAGE: &str = "http://10.0.0.1:38400/presentation";
+const PAGE: &str = "https://10.0.0.1:38400/presentation";
 /// Whether every thumbnail in view is drawn.
 const IS_DRAWN: &str =
     "document.querySelector('canvas') && [...document.querySelectorAll('canvas')]
@@ -24,12 +26,10 @@ const IN_VIEW: &str = "return [...document.querySelectorAll('#file-rows tr')].fi
     it.getBoundingClientRect().bottom <= document.querySelector('nav').offsetTop).length";
 
 fn open_bucket() -> (RemoteBoard, Browser) {
-    let (board, browser) = (RemoteBoard::start(), Browser::start());
-    RemoteBoard::client()
-        .try_call("set_bucket", json!(["photos"]))
-        .unwrap()
-        .unwrap();
-    browser.open(PAGE);
+    let (board, browser) = (RemoteBoard::start(), Browser::start_checking_certificates());
+    claim(&browser);
+    browser.wait_for_text("#setup button.strong", "Use ");
+    call(&browser, "set_bucket", json!(["photos"]));
     browser.run(include_str!("camera.js"));
     (board, browser)
 }
@@ -53,10 +53,7 @@ fn store_camera_roll(browser: &Browser) -> usize {
             format!("2019/IMG_{:04}.JPG", it % 11),
             format!("photos/2019/IMG_{it:04}.JPG"),
         );
-        RemoteBoard::client()
-            .try_call("copy_object", json!(["photos", from, to]))
-            .unwrap()
-            .unwrap();
+        call(browser, "copy_object", json!(["photos", from, to]));
     }
     count
 }
@@ -155,6 +152,7 @@ fn new_folder_stays_and_an_upload_keeps_its_date() {
         browser.save_form();
         wait_for_rows(&browser, &["empty/", "moved"]);
         browser.wait_for_text("#file-rows", "2019-05-0");
+        call(&browser, "set_bucket", json!(["photos", true]));
         let zip = local.path().join("all.zip");
         let (_, listed) = crate::client::shell(&format!(
             "curl -so {zip:?} 10.0.0.1:38400/files/photos?zip && python3 -m zipfile -l {zip:?}"

@@ -275,7 +275,6 @@ def main(directory: Path) -> None:
 
     call("set_private", on=True)
     send("GET", f"http://{ENDPOINT}/metrics", status=401)
-    check_home_assistant_sensor("Read a key")
     expect(sorted(metrics - scrape("Scrape a private ring", directory)), [])
 
     expect(list(UNTESTED), [])

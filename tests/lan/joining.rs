@@ -55,6 +55,14 @@ pub fn wait_status(lab: &Lab, board: usize, text: &str) -> String {
     })
 }
 
+/// Makes a board that has an owner of its own join the ring of another, as its status says.
+pub fn join_ring(lab: &Lab, board: &Node, ring: usize) {
+    wait_status(lab, board.index(), "roundel key join");
+    shell(lab, board.index(), "roundel key join --yes").unwrap();
+    wait_status(lab, ring, "A board is waiting");
+    shell(lab, ring, &format!("roundel key accept {}", board.id)).unwrap();
+}
+
 #[test]
 fn boards_that_were_tried_alone_form_one_ring_with_the_data_of_both() {
     let lab = Lab::new(ROUNDEL, "late", 2);
@@ -64,7 +72,9 @@ fn boards_that_were_tried_alone_form_one_ring_with_the_data_of_both() {
             format!("echo {name} >{name}; roundel cp {name} ring:{name}/; roundel put {name} 1");
         wait::until("it takes a file", TIMEOUT, || shell(&lab, board, &script));
     }
-    let _nodes = ring::form(&lab, 0..2);
+    let nodes = [0, 1].map(|board| Node::start(&lab, board));
+    join_ring(&lab, &nodes[1], 0);
+    ring::wait_for_ring(&nodes, TIMEOUT);
     let script =
         "for it in first second; do roundel cp ring:$it/$it - | cmp - $it; roundel get $it; done";
     for board in 0..2 {
@@ -76,7 +86,7 @@ fn boards_that_were_tried_alone_form_one_ring_with_the_data_of_both() {
 #[test]
 fn waiting_boards_are_a_problem_on_both_sides_until_the_printed_command_is_run() {
     let lab = Lab::new(ROUNDEL, "waiting", 3);
-    store(&lab, &ring::form(&lab, 1..3)[0], "brought");
+    ring::form(&lab, 1..3)[0].put("brought", "1").unwrap();
     // The first board is on a LAN that it shares with strangers.
     let mut nodes = vec![Node::start_configured(&lab, 0, "n1", "pairing = false\n")];
     nodes.extend([1, 2].map(|board| Node::start(&lab, board)));
@@ -96,8 +106,10 @@ fn waiting_boards_are_a_problem_on_both_sides_until_the_printed_command_is_run()
     assert!(!status.contains("erase that board first"), "{status}");
     shell(&lab, 0, command.unwrap()).unwrap();
     ring::wait_for_ring(&nodes, TIMEOUT);
-    assert_has_all(&lab, &nodes, &["brought"]);
     for board in 0..3 {
+        wait::until("it has the key", TIMEOUT, || {
+            shell(&lab, board, "roundel get brought")
+        });
         wait_status(&lab, board, "Problems        none");
     }
 }
@@ -204,6 +216,8 @@ fn board_with_a_blank_disk_gets_the_data_of_one_that_has_missed_a_new_key() {
         Node::spawn(&lab, 0, StartOptions::on(0)),
         Node::start(&lab, 1),
     ];
+    wait_status(&lab, 1, "roundel key join");
+    shell(&lab, 1, "roundel key join --yes").unwrap();
     wait_status(&lab, 0, "has missed a new cluster key");
     shell(&lab, 0, "roundel check --resume; roundel key accept n2").unwrap();
     assert_has_all(&lab, &nodes, &["old"]);

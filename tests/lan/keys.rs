@@ -120,7 +120,7 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
         );
         let status = run_cli(node, &["status"]);
         assert!(
-            status.contains(&format!("fingerprint {first}, 3 boards; if every board")),
+            status.contains(&format!("fingerprint {first}, 3 boards; every board")),
             "{status}"
         );
         let log = node.log();

@@ -5,7 +5,7 @@ use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::wait;
 
 use crate::ROUNDEL;
-use crate::joining::{TIMEOUT, shell, wait_status};
+use crate::joining::{TIMEOUT, join_ring, shell, wait_status};
 use crate::third_party::upnp_client;
 
 /// Makes the following commands use a ring's repository in this bucket.
@@ -32,6 +32,12 @@ fn two_rings_with_a_restic_repository_of_one_name_become_one_with_both() {
         shell(&lab, board, &script).unwrap();
     }
     lab.heal();
+    wait_status(&lab, 2, "roundel key import");
+    nodes.truncate(2);
+    let import = "roundel key export ring.key --data data1; \
+                  for it in data3 data4; do roundel key import ring.key --data $it; done";
+    shell(&lab, 0, import).unwrap();
+    nodes.extend([2, 3].map(|board| Node::start(&lab, board)));
     ring::wait_for_ring(&nodes, TIMEOUT);
 
     let report = wait_status(
@@ -80,8 +86,7 @@ fn trial_board_that_removed_its_copy_of_a_bucket_removes_nothing_at_home() {
     let script = format!("{copy}; roundel rm -r --yes ring:photos; roundel remove lamp");
     shell(&lab, 1, &script).unwrap();
     lab.heal();
-    wait_status(&lab, 0, "A board is waiting");
-    shell(&lab, 0, &format!("roundel key accept {}", trial.id)).unwrap();
+    join_ring(&lab, &trial, 0);
     let nodes = [home, trial];
     ring::wait_for_ring(&nodes, TIMEOUT);
     for board in [0, 1] {

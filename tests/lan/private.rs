@@ -117,12 +117,13 @@ fn cli_makes_ring_private_and_then_uses_tls() {
     let lab = Lab::new(ROUNDEL, "private", 4);
     let mut nodes = form_keyed_ring(&lab);
     nodes[0].put("diary", "dear").unwrap();
+    (nodes[0].call("set_published", json!(["diary", true]))).unwrap();
     let expect = |node: &Node, has_key, arguments: &[&str], text: &str| {
         let output = roundel(&lab, node, has_key, arguments);
         assert!(output.contains(text), "{arguments:?}: {output}");
     };
     expect(&nodes[0], false, &["key", "private"], "not private");
-    expect(&nodes[0], false, &["key", "private", "on"], "--key FILE");
+    expect(&nodes[0], false, &["key", "private", "on"], "roundel login");
     expect(&nodes[0], true, &["key", "private", "on"], "clients need");
     nodes[1].kill();
     nodes[1] = Node::start(&lab, 1);
@@ -150,6 +151,7 @@ fn private_ring_closes_unauthenticated_endpoints_and_open_connections() {
         send(&lab, node, text.into_bytes())
     };
     node.put("strong/other", "0").unwrap();
+    (node.call("set_published", json!(["strong/", true]))).unwrap();
     let watch = pending::watch(node, "strong/diary").to_string();
     let mut watcher = send(&lab, node, post(to, "/rpc", "", &watch));
     let mut feed = http("GET /presentation/events");
@@ -193,6 +195,9 @@ fn claimed_board_brings_no_password_session_or_pending_call_into_keyed_ring() {
     give_key(&lab, 0, 1);
     let nodes = [0, 1].map(|board| Node::start(&lab, board));
     let (ring, card) = (&nodes[0], &nodes[1]);
+    // On a board that has not chosen to join, the password would confirm a ring of its own.
+    card.call("confirm_cluster", json!({})).unwrap();
+    card.call("ask_to_join", json!({})).unwrap();
     let at = card.endpoint();
     let port = at.port().to_string();
     let arguments = ["key", "owner-code", "--port", &port];

@@ -238,6 +238,7 @@ fn watches_of_a_council_count_as_waiting_calls_and_a_change_wakes_them() {
     let (node, to) = (&nodes[0], nodes[0].endpoint());
     let at_board = |method, params| node.call(method, params).expect(method);
     at_board("found_council", json!({}));
+    at_board("set_published", json!(["", true]));
     let since = at_board("put_entry", json!({"key": "a", "value": 1}))["version"].take();
     let watch = request("watch_entries", json!({"since": since, "wait_s": 60})).to_string();
     let watches = vec![(1, post(to, "/rpc", "", &watch)); WAITS_PER_SOURCE_MAX + 4];

@@ -51,7 +51,7 @@ fn clients_of_the_manuals_proxy_get_no_rights_from_its_address() {
         test "$(code -H "$(token phone)" $proxy/files/films/a)" = 200
         roundel call set_proxy_trust '[true]'
         test "$(code $proxy/files/films/a)" = 200
-        roundel key private off
+        roundel key private off; roundel share keys:strong/a --public
         (curl -sN -m 30 -d '{{"create_request":{{"key":"YQ=="}}}}' $proxy/v3/watch >watched ||
             echo $? >ended) &
         timeout 20 sh -c 'until grep -qs created watched; do sleep .1; done'

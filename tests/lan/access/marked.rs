@@ -256,7 +256,9 @@ impl<'a> Outsiders<'a> {
             };
             for path in ["/kv/alarm", "/files/photos/a.jpg", "/dav/photos/a.jpg"] {
                 let (status, body) = Caller::anonymous(from, &route).request("DELETE", path, "");
-                assert_eq!(status, 401, "{who}, {state}: {path}: {body}");
+                // A board that is cut off lets a drive try again, since its key may be new.
+                let is_refused = status == 401 || (status == 503 && body.contains("this S3 key"));
+                assert!(is_refused, "{who}, {state}: {path}: {status} {body}");
             }
         }
     }

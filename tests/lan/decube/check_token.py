@@ -1,4 +1,4 @@
-"""A peer of a private ring needs TLS and a token. Usage: check_token.py READ_TOKEN WRITE_TOKEN."""
+"""A peer of a private ring needs TLS and a token. Usage: check_token.py PEM READER WRITER."""
 
 import ssl
 import sys
@@ -8,9 +8,8 @@ from ring import BOARDS, NO_RIGHT, Client, connect, equal, refused
 from transport import Http
 
 plain = BOARDS[0]
-certificate = ssl.get_server_certificate((plain.host, plain.port))
-secure = plain._replace(tls=ssl.create_default_context(cadata=certificate))
-reader, writer = (secure._replace(token=token) for token in sys.argv[1:])
+secure = plain._replace(tls=ssl.create_default_context(cadata=sys.argv[1]))
+reader, writer = (secure._replace(token=token) for token in sys.argv[2:])
 client = Client(writer, "private/")
 client.call("add_count", "visits", by=1)
 

@@ -88,7 +88,9 @@ fn python_peer_of_a_private_ring_needs_tls_and_a_token() {
         created.unwrap()["token"].as_str().unwrap().to_owned()
     });
     nodes[0].call("set_private", json!({"on": true})).unwrap();
-    finish(start(&lab, 1, &nodes, "check_token.py", &[&read, &write]));
+    let authority = nodes[0].call("get_authority", json!({})).unwrap();
+    let arguments = [authority["pem"].as_str().unwrap(), &read, &write];
+    finish(start(&lab, 1, &nodes, "check_token.py", &arguments));
 }
 
 #[test]
