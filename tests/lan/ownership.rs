@@ -227,6 +227,27 @@ fn closed_ring_waits_for_a_board_that_has_left_to_be_updated() {
 }
 
 #[test]
+fn board_that_cannot_rule_out_files_takes_in_no_visitor() {
+    let lab = Lab::in_memory(ROUNDEL, "unsure", 4);
+    let mut nodes = ring::form(&lab, 0..3);
+    nodes[0].call("raise_ring", json!({})).unwrap();
+    wait::until_true("it has the format for files", TIMEOUT, || {
+        let format = fs::read_to_string(lab.directory().join("data1/store/format"));
+        format.is_ok_and(|it| it.contains('3'))
+    });
+    nodes.iter_mut().for_each(|node| node.kill());
+    // The other two may have stored files that this board has missed.
+    nodes[0] = Node::start(&lab, 0);
+    nodes.push(Node::start(&lab, 3));
+    wait_until_asking(&nodes[0], &nodes[3]);
+    std::thread::sleep(Duration::from_secs(5));
+    assert_eq!(nodes[3].members().unwrap().len(), 1);
+    (1..3).for_each(|board| nodes[board] = Node::start(&lab, board));
+    ring::wait_for_ring(&nodes, TIMEOUT);
+    wait_for_access(&nodes, "provisional");
+}
+
+#[test]
 fn refused_reads_are_one_problem_until_the_owner_decides() {
     let lab = Lab::in_memory(ROUNDEL, "publish", 3);
     let nodes = ring::form(&lab, 0..2);

@@ -154,16 +154,18 @@ impl<R: Ring> Objects<R> {
         Ok(all.into_iter().collect())
     }
 
-    /// Returns whether an online board has a bucket or an object.
+    /// Returns whether the ring has a bucket or an object.
     ///
     /// # Errors
-    /// If this board cannot list its files.
+    /// If none is found, and too few boards answer to rule one out.
     pub async fn has_files(&self) -> Result<bool, ObjectError> {
-        for letter in [key::BUCKETS, key::OBJECTS] {
-            let mut records = Cursor::new(letter, "").accepting_degraded(true);
-            while let Some(page) = records.next_page(self, 64).await? {
-                if !page.is_empty() {
-                    return Ok(true);
+        for accepts_degraded in [true, false] {
+            for letter in [key::BUCKETS, key::OBJECTS] {
+                let mut records = Cursor::new(letter, "").accepting_degraded(accepts_degraded);
+                while let Some(page) = records.next_page(self, 64).await? {
+                    if !page.is_empty() {
+                        return Ok(true);
+                    }
                 }
             }
         }
