@@ -3,8 +3,8 @@
 //! A power cut can come between them, and a running board writes its own keyring again. So the key
 //! is first stored as `PENDING`, and the board's next start repeats the installation.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::datadir::{DataDir, make, remove_secret, write_secret};
@@ -71,9 +71,9 @@ mod tests {
         let (data, directory) = (temp.path(), DataDir::lock(temp.path()).unwrap());
         let (old, new) = (ClusterKey::new(3, [1; 32]), ClusterKey::new(0, [2; 32]));
         let text = StoredKeyring::given(old, vec![]).to_text();
-        fs::write(data.join("keyring"), &text).unwrap();
+        std::fs::write(data.join("keyring"), &text).unwrap();
         import(data, &new).unwrap();
-        fs::write(data.join("keyring"), &text).unwrap();
+        std::fs::write(data.join("keyring"), &text).unwrap();
         finish(&directory).unwrap();
         assert_eq!(stored_keyring(data).unwrap().keyring.current, new);
         assert!(!data.join(PENDING).exists());

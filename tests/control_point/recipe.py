@@ -184,10 +184,11 @@ def check_esphome() -> None:
     send("POST", post["url"], post["request_headers"], body_format % -3.4000001)
     expect(stored("sensor/garage"), -3.4)
 
-    get = configs(recipe("Read a setting"))[0]["interval"][0]["then"][0]["http_request.get"]
+    text = recipe("Read a setting")
+    get = configs(text)[0]["interval"][0]["then"][0]["http_request.get"]
     call("put", key="heating/target", value=20.5)
     send("GET", get["url"], status=401)
-    (prefix,) = re.findall(r"roundel share keys:(\S+) --public", recipe("Read a setting"))
+    (prefix,) = re.findall(r"roundel share keys:(\S+) --public", text)
     call("set_published", prefix=prefix, public=True)
     # ESPHome's parse_number rejects anything after the number, even a newline.
     expect(send("GET", get["url"]), "20.5")

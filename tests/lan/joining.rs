@@ -201,26 +201,44 @@ fn board_with_a_blank_disk_accepts_a_new_board_only_once_its_ring_is_back() {
     assert_has_all(&lab, &[new], &["old"]);
 }
 
+/// Starts a ring of two again, after one board has missed a new key and the other has lost its disk.
+fn restart_with_two_faults<'a>(lab: &'a Lab, mut nodes: Vec<Node<'a>>) -> [Node<'a>; 2] {
+    nodes.truncate(1);
+    wait::until("the key is replaced", TIMEOUT, || {
+        shell(lab, 0, "roundel key rotate --now")
+    });
+    drop(nodes);
+    shell(lab, 0, "rm -r data1/store").unwrap();
+    [
+        Node::spawn(lab, 0, StartOptions::on(0)),
+        Node::start(lab, 1),
+    ]
+}
+
 #[test]
 fn board_with_a_blank_disk_gets_the_data_of_one_that_has_missed_a_new_key() {
     let lab = Lab::new(ROUNDEL, "blank-behind", 2);
-    let mut nodes = ring::form(&lab, 0..2);
-    store(&lab, &nodes[0], "old");
-    nodes.truncate(1);
-    wait::until("the key is replaced", TIMEOUT, || {
-        shell(&lab, 0, "roundel key rotate --now")
-    });
-    drop(nodes);
-    shell(&lab, 0, "rm -r data1/store").unwrap();
-    let nodes = [
-        Node::spawn(&lab, 0, StartOptions::on(0)),
-        Node::start(&lab, 1),
-    ];
-    wait_status(&lab, 1, "roundel key join");
-    shell(&lab, 1, "roundel key join --yes").unwrap();
+    let nodes = ring::form(&lab, 0..2);
+    nodes[0].put("old", "1").unwrap();
+    let _nodes = restart_with_two_faults(&lab, nodes);
     wait_status(&lab, 0, "has missed a new cluster key");
     shell(&lab, 0, "roundel check --resume; roundel key accept n2").unwrap();
-    assert_has_all(&lab, &nodes, &["old"]);
+    for board in 0..2 {
+        wait::until("old", TIMEOUT, || shell(&lab, board, "roundel get old"));
+    }
+}
+
+#[test]
+fn board_with_a_blank_disk_gets_the_files_of_one_that_imports_the_new_key() {
+    let lab = Lab::new(ROUNDEL, "blank-import", 2);
+    let nodes = ring::form(&lab, 0..2);
+    store(&lab, &nodes[0], "old");
+    let [blank, behind] = restart_with_two_faults(&lab, nodes);
+    wait_status(&lab, 1, "import it on every board");
+    drop(behind);
+    let import = "roundel key export new.key --data data1; roundel key import new.key --data data2";
+    shell(&lab, 0, import).unwrap();
+    assert_has_all(&lab, &[blank, Node::start(&lab, 1)], &["old"]);
 }
 
 /// Clones the first card of a ring. The board that starts first gets a newer file. No process may

@@ -158,6 +158,7 @@ fn many_tls_watchers_do_not_cost_a_lock_on_the_same_host_its_lease() {
     fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600)).expect("ours");
     let nodes = ring::form(&lab, 0..1);
     nodes[0].put("strong/lamp", "off").expect("a put");
+    (nodes[0].call("set_published", json!(["strong/lamp", true]))).expect("the owner may");
     let (to, key) = (nodes[0].endpoint().to_string(), key.display().to_string());
     let signed = ["--node", &to, "--tls", &nodes[0].id, "--key", &key];
     // The command ends when `Child::wait` closes its input.

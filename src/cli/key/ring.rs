@@ -157,9 +157,6 @@ impl KeyRequest<'_> {
             let text = "if the revoked board is still on your network, switch it off. After a \
                         theft, replace the secrets that `roundel key exposed` lists";
             advice.push(text.into());
-            advice.push(crate::certificate::AUTHORITY_REPLACED.into());
-        } else if let KeyRequest::Rotate(RotateArgs { now: true, .. }) = self {
-            advice.push(crate::certificate::AUTHORITY_REPLACED.into());
         } else if let KeyRequest::Rotate(RotateArgs { now: false, .. }) = self {
             let text = "the old key and its tokens can read and write for a day; after a leak, end \
                         that with `roundel key rotate --now`";
@@ -169,6 +166,9 @@ impl KeyRequest<'_> {
             let text = "download the new key under Access on the web page, or run `roundel key \
                         export FILE` on a board. If you use `roundel login`, run it again";
             advice.push(text.into());
+        }
+        if let KeyRequest::Revoke(_) | KeyRequest::Rotate(RotateArgs { now: true, .. }) = self {
+            advice.push(crate::certificate::AUTHORITY_REPLACED.into());
         }
         if let KeyRequest::Accept(_) = self
             && let Ok(state) = board

@@ -302,6 +302,8 @@ fn outsiders_find_no_mark_in_any_state_of_a_ring() {
     outsiders.assert_kept_out("revoked", &nodes[0]);
     nodes[0].call("ask_to_join", json!({})).unwrap();
     wait::until_true("it has a new id", Duration::from_secs(60), || {
+        // Otherwise it waits ten minutes for its old ring, and serves nobody.
+        let _ = nodes[0].call("check_data", json!({"action": "resume"}));
         let state = nodes[0].call("get_node_state", json!({}));
         state.is_ok_and(|it| it["hash"] != nodes[0].id && it["state"] == "active")
     });

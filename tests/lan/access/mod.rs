@@ -435,7 +435,7 @@ fn compare(
     }
     // A key that is not published needs credentials, or a connection of the board's own user.
     let has_token = caller.name.starts_with("token-");
-    let is_unknown = route.column.starts_with("lan") || route.transport == Transport::Udp;
+    let is_unknown = route.column.starts_with("lan") || route.column == "board-udp";
     let is_guest = is_unknown && granted == Some(Scope::Read) && !has_token;
     let (status, _) = caller.request("GET", "/kv/unpublished", "");
     if (status == 404) != (granted.is_some() && !is_guest) {

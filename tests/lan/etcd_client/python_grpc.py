@@ -1,6 +1,7 @@
 """PyPI's etcd3, over gRPC. It uses one endpoint and repeats no call."""
 
 import queue
+import socket
 
 import environment as env
 import etcd3
@@ -48,7 +49,8 @@ lock = client.lock("py")
 equal(lock.acquire(), True)
 equal(len(list(client.members)), 3)
 # An election may have moved the leadership since the test chose the board to kill.
-[killed] = (it.id for it in client.members if env.parse(it.client_urls[0]) == env.LEADER)
+address = socket.gethostbyname(env.LEADER.host)
+[killed] = (it.id for it in client.members if env.parse(it.client_urls[0]).host == address)
 
 env.wait_for_kill()
 

@@ -258,7 +258,8 @@ impl Membership {
                         reader.name(board)
                     ),
                     "If you have revoked that board, switch it off; otherwise open its web page.",
-                    "If you have imported a key, import it on every board and restart them.",
+                    "If you have imported or replaced the key, import it on every board and \
+                     restart them.",
                 );
                 excluded("other_cluster_key", board, wording)
             }
