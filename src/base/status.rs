@@ -42,7 +42,7 @@ pub struct BoardStatus {
 pub struct Admission {
     /// This board has asked a ring to accept it.
     pub is_asking: bool,
-    /// The owner has given up this board's cluster key for that, whether a ring is there or not.
+    /// The board is closed until a ring accepts it, whether one is there or not.
     pub is_released: bool,
     /// The cluster key lets the members pair that are not closed.
     pub has_pairing_key: bool,

@@ -181,26 +181,30 @@ fn first_bucket_or_secret_names_an_offline_board_and_removes_none() {
 }
 
 #[test]
-fn board_that_has_missed_the_confirmation_closes_when_it_returns() {
-    let lab = Lab::in_memory(ROUNDEL, "missed", 4);
-    let mut nodes = ring::form(&lab, 0..3);
+fn boards_that_have_missed_the_confirmation_close_when_they_return() {
+    let lab = Lab::in_memory(ROUNDEL, "missed", 6);
+    let mut nodes = ring::form(&lab, 0..5);
     nodes[0].put("door", "1").unwrap();
-    wait::until_true("the board has the key", TIMEOUT, || {
-        nodes[2].call("list_items", json!({})).unwrap()["items"][0]["key"] == "door"
+    assert!(nodes[3].terminate().success());
+    nodes[4].kill();
+    wait::until("the ring is confirmed", TIMEOUT, || {
+        (nodes[0].call("confirm_cluster", json!({}))).map_err(|it| it.message)
     });
-    nodes[2].kill();
-    nodes[0].call("confirm_cluster", json!({})).unwrap();
-    nodes[2] = Node::start(&lab, 2);
-    wait_for_access(&nodes[2..], "closed");
-    let put = json!({"key": "door", "value": 2, "consistency": "one"});
-    for (method, params) in [("list_items", json!({})), ("put", put)] {
-        let refusal = as_guest(&lab, 3, &nodes[2], method, params).unwrap_err();
-        assert_eq!(refusal.code, UNAUTHORIZED, "{method}");
+    (3..5).for_each(|board| nodes[board] = Node::start(&lab, board));
+    wait_for_access(&nodes[3..], "closed");
+    for node in &nodes[3..] {
+        let put = json!({"key": "door", "value": 2, "consistency": "one"});
+        for (method, params) in [("list_items", json!({})), ("put", put)] {
+            let refusal = as_guest(&lab, 5, node, method, params).unwrap_err();
+            assert_eq!(refusal.code, UNAUTHORIZED, "{method}");
+        }
     }
-    wait_until_asking(&nodes[0], &nodes[2]);
-    (nodes[0].call("accept_node", json!([nodes[2].id]))).unwrap();
+    wait_for_alert(&nodes[0], "boards_waiting", true);
+    for node in &nodes[3..] {
+        nodes[0].call("accept_node", json!([node.id])).unwrap();
+    }
     ring::wait_for_ring(&nodes, TIMEOUT);
-    assert_eq!(nodes[2].get("door").unwrap(), "1");
+    assert_eq!(nodes[4].get("door").unwrap(), "1");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! A waiting board connects to each board of the other ring whenever discovery reports it. Both
 //! sides learn of each other from those hellos, and forget each other when they stop. A hello is
-//! not authenticated, so this only feeds reports.
+//! not authenticated, so it opens nothing.
 
 use std::time::Duration;
 
@@ -28,6 +28,10 @@ impl Board {
         let (id, current) = (hello.contact.id, self.keys.keyring().current.kid().0);
         if hello.cluster_name != self.cx.settings.cluster_name || id == self.cx.me {
             return;
+        }
+        if hello.door == PairingState::Shut && self.cx.is_member(&id) {
+            // The ring was confirmed while this board was away, so its keys have an owner.
+            self.keys.note_left_behind();
         }
         let is_closed = matches!(hello.door, PairingState::Closed | PairingState::Shut);
         if !is_closed || hello.kids.first() == Some(&current) || !self.asks_to_join() {

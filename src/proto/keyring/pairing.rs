@@ -60,14 +60,19 @@ impl Keys {
         match (self.open, self.confirmed, self.guard) {
             (true, ..) => Access::Open,
             (_, true, _) => Access::Keyed,
-            (_, _, Guard::None) => Access::Provisional,
-            (_, _, Guard::Closed | Guard::Asking) => Access::Closed,
+            (_, _, Guard::None) if !self.is_left_behind => Access::Provisional,
+            _ => Access::Closed,
         }
     }
 
-    /// Returns whether the owner has asked another ring to accept this board.
+    /// Returns whether this board is closed only until another ring accepts it.
     pub(crate) fn is_released(&self) -> bool {
-        self.access() == Access::Closed && self.guard == Guard::Asking
+        self.access() == Access::Closed && self.guard != Guard::Closed
+    }
+
+    /// Records that the ring was confirmed without this board, until the board stops.
+    pub(crate) fn note_left_behind(&mut self) {
+        self.is_left_behind |= self.access() == Access::Provisional;
     }
 
     /// Records that the ring has an owner, although it is not confirmed.

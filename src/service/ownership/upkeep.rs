@@ -4,7 +4,7 @@
 //! and when a board with such data joins a ring that has none.
 //!
 //! ```text
-//! provisional ──a password, files, or a member that is closed or has a key of its own──▶ closed
+//! provisional ──a password, files, or a member that is closed──▶ closed
 //! closed ──every member is online, has this release and is past its trial──▶ confirmed
 //! ```
 //!
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use roundel_base::access::Access;
-use roundel_base::activity::{Activity, KeyCall, Wait};
+use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::id::Id;
 use roundel_base::internal::{InternalCall, InternalReply};
@@ -37,30 +37,38 @@ const RETURN_TIME: Duration = Duration::from_secs(3_600);
 /// The answer of a member that is closed and may be confirmed.
 const READY: &[u8] = &[1];
 
-/// Runs the upkeep. It has no timer in a confirmed ring, or in one that is complete and has no files.
+/// The progress of a closed board towards a confirmation.
+struct Settling {
+    closed_at: Time,
+    /// All members have been ready since then.
+    ready_at: Option<Time>,
+    /// The board has asked to join a ring. It gets that ring's key before it is a member.
+    is_joining: bool,
+}
+
+/// Runs the upkeep. It has no timer in a ring that is confirmed, or that cannot have files.
 pub async fn run(service: Service, mut raised: watch::Receiver<bool>) {
     let (ownership, mut keys) = (Ownership(&service), service.env().entrance.keys.clone());
     let (state, now) = (ownership.state(), || service.now().time);
-    let (mut event_at, mut closed_at, mut ready_at) = (now(), None, None);
-    let mut left_behind_at = None;
+    let (mut event_at, mut settling) = (now(), None);
     state
         .is_searching
         .store(*raised.borrow(), Ordering::Relaxed);
     loop {
         let (access, is_raised) = (keys.borrow_and_update().access, *raised.borrow_and_update());
-        closed_at = (access == Access::Closed).then(|| closed_at.unwrap_or_else(now));
-        let is_busy = match closed_at {
-            Some(since) => (ownership.settle(now().since(since) >= PERIOD, &mut ready_at)).await,
+        settling = (access == Access::Closed).then(|| {
+            settling.unwrap_or(Settling {
+                closed_at: now(),
+                ready_at: None,
+                is_joining: false,
+            })
+        });
+        let is_busy = match &mut settling {
+            Some(settling) => ownership.settle(settling).await,
             None if access != Access::Provisional => Ok(false),
             None if service.env().owner.is_claimed() => ownership.close().await,
-            None => {
-                let watching = ownership.watch_members(&mut left_behind_at).await;
-                let searching = match is_raised {
-                    true => ownership.search(now().since(event_at) < IMPORT_TIME).await,
-                    false => Ok(false),
-                };
-                watching.and_then(|it| Ok(it | searching?))
-            }
+            None if is_raised => ownership.search(now().since(event_at) < IMPORT_TIME).await,
+            None => Ok(false),
         };
         let pause = PERIOD + service.jitter(PERIOD / 2);
         tokio::select! {
@@ -86,20 +94,6 @@ impl Ownership<'_> {
         self.call(KeyCall::Close).await.map(|()| false)
     }
 
-    /// Closes this board if its ring was confirmed while it was offline. A member that has only
-    /// rotated the key hands it over within a period.
-    async fn watch_members(&self, left_behind_at: &mut Option<Time>) -> Result<bool, CallError> {
-        let (overview, status) = (self.0.overview().await?, self.0.status().await?);
-        let now = self.0.now().time;
-        let is_refused = status.activity == Activity::Waits(Wait::Acceptance);
-        let is_left_behind = is_refused || status.admission.is_left_behind;
-        *left_behind_at = is_left_behind.then(|| left_behind_at.unwrap_or(now));
-        match left_behind_at {
-            Some(since) if now.since(*since) >= PERIOD => self.close().await,
-            _ => Ok(overview.members.iter().any(|it| !it.alive)),
-        }
-    }
-
     /// Closes the ring if it has files. A member of another release may create some at any time.
     async fn search(&self, may_import: bool) -> Result<bool, CallError> {
         match self.0.objects().has_files().await {
@@ -113,30 +107,28 @@ impl Ownership<'_> {
         Ok(may_import || online.any(|it| it.version.as_ref() != Some(own)))
     }
 
-    /// Closes the other members. With `may_change_key`, also confirms the ring or ends its pairing.
-    async fn settle(
-        &self,
-        may_change_key: bool,
-        ready_at: &mut Option<Time>,
-    ) -> Result<bool, CallError> {
+    /// Closes the other members. After a period, also confirms the ring or ends its pairing.
+    async fn settle(&self, settling: &mut Settling) -> Result<bool, CallError> {
         let (overview, status) = (self.0.overview().await?, self.0.status().await?);
-        if status.admission.is_released {
-            return Ok(false);
+        let is_alone = overview.members.len() <= 1;
+        settling.is_joining = status.admission.is_released || (settling.is_joining && is_alone);
+        if settling.is_joining {
+            return Ok(!status.admission.is_released);
         }
         let mut is_ready = overview.cluster.is_some() && !self.is_on_trial();
         for member in overview.members.iter().filter(|it| it.id != overview.id) {
             is_ready &= member.alive && self.close_member(member.id).await;
         }
-        if !may_change_key || self.0.keys().access != Access::Closed {
+        let now = self.0.now().time;
+        if now.since(settling.closed_at) < PERIOD || self.0.keys().access != Access::Closed {
             return Ok(true);
         }
-        let now = self.0.now().time;
-        *ready_at = is_ready.then(|| ready_at.unwrap_or(now));
-        if let Some(since) = *ready_at {
+        settling.ready_at = is_ready.then(|| settling.ready_at.unwrap_or(now));
+        if let Some(since) = settling.ready_at {
             if now.since(since) >= RETURN_TIME || !self.has_former_members().await? {
                 self.confirm_with_all().await?;
             }
-        } else if status.admission.has_pairing_key && overview.members.len() > 1 {
+        } else if status.admission.has_pairing_key && !is_alone {
             // A key of a closed board lets nobody pair, whatever release the members run.
             self.0.board.call(Call::Rotate { without: None }).await?;
         }

@@ -329,7 +329,9 @@ fn outsiders_find_no_mark_on_a_board_that_waits_to_join_another_ring() {
         ["closed", "provisional"]
     );
 
-    // The ring that accepts it has no owner, and gets one with the board's data.
+    // The ring that accepts it has no owner, and gets one with the board's data. By now the board
+    // has been closed for long enough to confirm itself, which must wait until it is a member.
+    std::thread::sleep(Duration::from_secs(4));
     nodes[1].call("accept_node", json!([nodes[0].id])).unwrap();
     ring::wait_for_ring(&nodes, Duration::from_secs(60));
     wait_for_access(&nodes, "keyed");
