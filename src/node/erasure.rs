@@ -22,8 +22,8 @@ use roundel_runtime::privilege;
 
 /// The limit of an erasure on a disk that is not the board's own.
 pub const REMOVED_EARLIER: &str = "Files that it removed earlier may still be recoverable from its \
-    disk, and so may old copies of data that it has rewritten. To prevent that, overwrite the \
-    whole disk.";
+    disk, and so may old copies of small files, keys and secrets. Overwrite the whole disk before \
+    you give it away.";
 /// Describes [`Outcome::Partial`].
 pub const PARTIAL: &str = "This board is not fully erased. Its files are deleted, but some were \
     links or belonged to another account, and their data was not overwritten.";

@@ -38,13 +38,14 @@ const ONE_BOARD_LEFT: &str = "Afterwards only one board has your files, and they
     disk fails. To avoid that, add another board first.";
 const OVERWRITES_FILES: &str = "Its files, keys, password, cluster key and identity are \
     overwritten for good. Files that it removed earlier may still be recoverable from its disk, \
-    and so may old copies of data that it has rewritten.";
+    and so may old copies of small files, keys and secrets. Overwrite the whole disk before you \
+    give it away.";
 const OVERWRITES_DISKS: &str = "Its files, keys, password, cluster key and identity are \
     overwritten for good, with all free space of its SD card and its disks. That can take a day. \
     The board then switches itself off. Its SD card keeps wifi.conf and roundel.toml.";
 const LIMITS: &str = "SD cards, SSDs and snapshots can hide old blocks from overwriting. Disks \
-    that are not attached keep their data. If somebody may have copied the cluster key, or an \
-    earlier release has left it in the free space, also revoke the board.";
+    that are not attached keep their data. If somebody may have copied the cluster key, also \
+    revoke the board.";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", content = "fault", rename_all = "lowercase")]

@@ -65,7 +65,10 @@ impl Release {
             }
             Release::WithoutOwnership(boards) => {
                 let wording = Wording::new(
-                    older(boards, "lets anyone on this network read all keys"),
+                    older(
+                        boards,
+                        "lets anyone on this network read all keys, and perhaps files",
+                    ),
                     UPDATE,
                     "In a ring that is not confirmed yet, they can also change keys and files there.",
                 );
