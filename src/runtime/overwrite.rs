@@ -23,7 +23,7 @@ const SYNC_BYTES: u64 = 16 * 1_024 * 1_024;
 /// A survey lists at most this many remnants.
 const REMNANTS_MAX: usize = 10;
 
-/// Data that [`destroy`] does not overwrite.
+/// Data that an erasure does not overwrite.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Remnant {
     /// The target of a symbolic link that leads out of the trees.

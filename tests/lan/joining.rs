@@ -201,7 +201,7 @@ fn board_with_a_blank_disk_accepts_a_new_board_only_once_its_ring_is_back() {
     assert_has_all(&lab, &[new], &["old"]);
 }
 
-/// Starts a ring of two again, after one board has missed a new key and the other has lost its disk.
+/// Restarts a ring of two, after one board has missed a new key and the other has lost its disk.
 fn restart_with_two_faults<'a>(lab: &'a Lab, mut nodes: Vec<Node<'a>>) -> [Node<'a>; 2] {
     nodes.truncate(1);
     wait::until("the key is replaced", TIMEOUT, || {

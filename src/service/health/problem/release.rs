@@ -70,7 +70,7 @@ impl Release {
                         "lets anyone on this network read all keys, and perhaps files",
                     ),
                     UPDATE,
-                    "In a ring that is not confirmed yet, they can also change keys and files there.",
+                    "Until the ring is confirmed, they can also change keys and files there.",
                 );
                 own("release_without_ownership", "OpenToGuests", wording)
             }
