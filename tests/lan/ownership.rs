@@ -192,6 +192,11 @@ fn boards_that_have_missed_the_confirmation_close_when_they_return() {
     });
     (3..5).for_each(|board| nodes[board] = Node::start(&lab, board));
     wait_for_access(&nodes[3..], "closed");
+    // In a ring of its own, a board no longer lists the members by which it has noticed.
+    let _ = nodes[3].call("check_data", json!({"action": "resume"}));
+    std::thread::sleep(Duration::from_secs(2));
+    nodes[3].kill();
+    nodes[3] = Node::start(&lab, 3);
     for node in &nodes[3..] {
         let put = json!({"key": "door", "value": 2, "consistency": "one"});
         for (method, params) in [("list_items", json!({})), ("put", put)] {

@@ -43,7 +43,7 @@ impl Keys {
             PairingState::Shut
         } else if alone && self.codes.is_entered() {
             PairingState::Code
-        } else if self.guard == Guard::Closed || self.is_suspended && self.guard == Guard::None {
+        } else if self.guard == Guard::Closed || self.is_suspended && self.guard != Guard::Asking {
             PairingState::Closed
         } else if self.is_pairing() {
             PairingState::Window

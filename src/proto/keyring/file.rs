@@ -35,7 +35,8 @@ use roundel_security::key::{ClusterKey, EarlierKey, Keyring};
 
 const MARK: &str = "roundel-keyring-1";
 const EARLIER_PREFIX: &str = "confirmed earlier ";
-const GUARDS: [(Guard, &str); 2] = [
+const GUARDS: [(Guard, &str); 3] = [
+    (Guard::LeftBehind, "confirmed guard behind"),
     (Guard::Closed, "confirmed guard closed"),
     (Guard::Asking, "confirmed guard asking"),
 ];
@@ -296,7 +297,7 @@ mod tests {
         let mut one = whole;
         one.keyring = Keyring::new(one.keyring.current.clone());
         (one.confirmed, one.revoked) = (false, vec![]);
-        for guard in [Guard::None, Guard::Closed, Guard::Asking] {
+        for guard in [Guard::None, Guard::LeftBehind, Guard::Closed, Guard::Asking] {
             one.guard = guard;
             assert_eq!(StoredKeyring::from_text(&one.to_text()), Ok(one.clone()));
         }

@@ -137,9 +137,6 @@ pub struct Keys {
     may_pair: bool,
     /// It is not known yet whether the ring has files.
     is_suspended: bool,
-    /// A member was seen in a confirmed ring. That closes the data, but does not end the pairing
-    /// state in which this board asks to be accepted.
-    is_left_behind: bool,
     revoked: BTreeSet<Id>,
     /// The next key excludes a board.
     revoking: bool,
@@ -214,7 +211,6 @@ impl Keys {
             confirmed: kept.confirmed,
             guard: kept.guard,
             is_suspended: false,
-            is_left_behind: false,
             revoked: kept.revoked.into_iter().collect(),
             revoking: false,
             previous_until: now + previous_left,

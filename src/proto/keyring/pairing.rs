@@ -24,6 +24,8 @@ pub enum Guard {
     /// Nothing, because it has no owner.
     #[default]
     None,
+    /// Its ring was confirmed without it. It goes on pairing, since that is how it asks to join.
+    LeftBehind,
     /// It has an owner, and neither pairs nor asks to join.
     Closed,
     /// It has an owner, who has asked another ring to accept it.
@@ -46,7 +48,8 @@ impl Keys {
     /// Returns whether this board pairs. A revocation ends that too, because the revoked board
     /// could otherwise return with a new identity.
     pub(crate) fn is_pairing(&self) -> bool {
-        let is_closed = self.confirmed || !self.revoked.is_empty() || self.guard != Guard::None;
+        let is_guarded = matches!(self.guard, Guard::Closed | Guard::Asking);
+        let is_closed = self.confirmed || !self.revoked.is_empty() || is_guarded;
         self.may_pair && self.has_pairing_key() && !is_closed
     }
 
@@ -60,8 +63,8 @@ impl Keys {
         match (self.open, self.confirmed, self.guard) {
             (true, ..) => Access::Open,
             (_, true, _) => Access::Keyed,
-            (_, _, Guard::None) if !self.is_left_behind => Access::Provisional,
-            _ => Access::Closed,
+            (_, _, Guard::None) => Access::Provisional,
+            (_, _, Guard::LeftBehind | Guard::Closed | Guard::Asking) => Access::Closed,
         }
     }
 
@@ -70,9 +73,11 @@ impl Keys {
         self.access() == Access::Closed && self.guard != Guard::Closed
     }
 
-    /// Records that the ring was confirmed without this board, until the board stops.
+    /// Records that the ring was confirmed without this board.
     pub(crate) fn note_left_behind(&mut self) {
-        self.is_left_behind |= self.access() == Access::Provisional;
+        if self.access() == Access::Provisional {
+            (self.guard, self.is_dirty) = (Guard::LeftBehind, true);
+        }
     }
 
     /// Records that the ring has an owner, although it is not confirmed.
