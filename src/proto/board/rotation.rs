@@ -63,7 +63,7 @@ enum Purpose {
     },
 }
 
-/// What a confirmation does about members that do not answer.
+/// The effect of an offline member on a confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Absence {
     LeaveOut,

@@ -49,7 +49,7 @@ pub struct StoredKeyring {
     pub keyring: Keyring,
     /// The owner supplied or confirmed the key.
     pub confirmed: bool,
-    /// What protects the board while the key is not confirmed.
+    /// The protection of the board while the key is not confirmed.
     pub guard: Guard,
     /// The revoked boards, which are never admitted again.
     pub revoked: Vec<Id>,

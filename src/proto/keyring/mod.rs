@@ -135,7 +135,7 @@ pub struct Keys {
     guard: Guard,
     /// The configuration allows pairing.
     may_pair: bool,
-    /// It is not known yet whether the ring has files.
+    /// Pairing is suspended until the search for files has ended.
     is_suspended: bool,
     revoked: BTreeSet<Id>,
     /// The next key excludes a board.

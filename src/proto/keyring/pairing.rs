@@ -18,17 +18,17 @@ use roundel_security::key::ClusterKey;
 /// The last bytes of a pairing key, which leave it 192 random bits.
 const MARKER: [u8; 8] = *b"pairing1";
 
-/// What protects the data of a board whose cluster key is not confirmed.
+/// The protection of a board whose cluster key is not confirmed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Guard {
-    /// Nothing, because it has no owner.
+    /// The board has no owner.
     #[default]
     None,
     /// Its ring was confirmed without it. It goes on pairing, since that is how it asks to join.
     LeftBehind,
-    /// It has an owner, and neither pairs nor asks to join.
+    /// The board has an owner, and neither pairs nor asks to join.
     Closed,
-    /// It has an owner, who has asked another ring to accept it.
+    /// The owner has asked another ring to accept the board.
     Asking,
 }
 
