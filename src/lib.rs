@@ -133,7 +133,7 @@
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
 //! | files: full boards; room and replicas | `proto/board/bucket/overflow`; `base/capacity` |
-//! | files: history, undo | `{base,proto}/object/history`, `service/file/history/` |
+//! | files: the trash, undo | `{base,proto}/object/history`, `service/file/history/` |
 //! | files: transfers; folders and locks | `service/file/`; `proto/object/folder/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |
 //! | when and where timers and triggers run | `proto/schedule/`, `proto/board/schedule/` |
@@ -190,8 +190,10 @@
 //!   only by way of the trash, unless it is thinned or the owner keeps no trash.
 //! - A site sends a vote in a council only after it has stored it, and never signs two messages for
 //!   one step. While fewer than a third of the sites lie, each height has one block.
-//! - A store changes to format 3 or 4 only when its ring is raised, and never while an update is
-//!   on trial. Only an administrator's choice raises a ring to format 4.
+//! - A store changes its format only when its ring is raised, and never while an update is on
+//!   trial.
+//! - In a ring with format 4, a new bucket has its history before its first file, unless the owner
+//!   keeps no trash or it is the copy of a site's share.
 //! - A timestamp is never issued twice, even across power cuts: each commit stores the highest one.
 //! - Discovery only provides hints. A board is trusted only after its signed hello is verified.
 //! - A board is out only on the signed word of a member. An unknown cluster key is only reported.

@@ -439,11 +439,7 @@ impl Node {
             node.service.clone(),
             raised.clone(),
         ));
-        upkeeps.spawn(task::keep_backups(node.service.clone(), raised));
-        upkeeps.spawn(task::keep_histories(
-            node.service.clone(),
-            node.handle.history(),
-        ));
+        upkeeps.spawn(task::keep_files(node.service.clone(), raised));
         let host = failover::Host {
             address_file: process.options.address_file.clone(),
             has_mdns: node.config.mdns,

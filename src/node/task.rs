@@ -118,16 +118,12 @@ pub(super) async fn sleep_until(time: Option<tokio::time::Instant>) {
     }
 }
 
-/// Runs the upkeep of file history, which a ring without it never wakes.
-pub(super) async fn keep_histories(service: Service, mut history: watch::Receiver<bool>) {
-    if history.wait_for(|has_history| *has_history).await.is_ok() {
-        Box::pin(roundel_service::keep_histories(service)).await;
-    }
-}
-
-/// Runs the upkeep of backups, which a ring without files never wakes.
-pub(super) async fn keep_backups(service: Service, mut raised: watch::Receiver<bool>) {
+/// Runs the upkeep of backups and of the trash, which a ring without files never wakes.
+pub(super) async fn keep_files(service: Service, mut raised: watch::Receiver<bool>) {
     if raised.wait_for(|has_files| *has_files).await.is_ok() {
-        Box::pin(roundel_service::backup::run(service)).await;
+        tokio::join!(
+            Box::pin(roundel_service::backup::run(service.clone())),
+            Box::pin(roundel_service::keep_histories(service)),
+        );
     }
 }

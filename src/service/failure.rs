@@ -276,7 +276,7 @@ impl From<ObjectError> for Failure {
             ObjectError::History(HistoryError::NoSuchVersion) => Code::NotFound,
             ObjectError::History(_) => Code::InvalidParams,
             ObjectError::ListIncomplete => Code::Unavailable,
-            ObjectError::Full(_) => Code::TooLarge,
+            ObjectError::Full(_) | ObjectError::TrashFull(_) => Code::TooLarge,
             ObjectError::BlockLost | ObjectError::Unreadable => Code::InternalError,
         };
         Failure::new(code, error.to_string())

@@ -69,6 +69,8 @@ pub struct Node {
     pub is_first_release: bool,
     /// The board offers protocols up to 5, and so sends no reports about its data.
     pub lacks_reports: bool,
+    /// The board's image is on trial, so its store keeps its format.
+    pub is_on_trial: bool,
     /// The generation of the board's keys that `storage` last saw. A change clears the owner's
     /// credential.
     pub(super) generation: u64,
@@ -125,6 +127,7 @@ impl Node {
             is_first_release: false,
             capacity_bytes: None,
             lacks_reports: false,
+            is_on_trial: false,
             generation: 0,
             store_delay: Duration::from_millis(1),
             store_rate: None,
@@ -265,6 +268,9 @@ impl World {
         if node.is_outdated {
             board = board.with_protocols(roundel_proto::session::VERSIONS.to_vec());
         }
+        if node.is_on_trial {
+            board = board.with_protocols(vec![2, 3, 5, 6]);
+        }
         if node.lacks_reports {
             board = board.with_protocols(vec![2, 3, 4, 5]);
         }
@@ -291,6 +297,14 @@ impl World {
         node.pkcs8 = self.spare_identities.pop().unwrap_or_else(generate);
         node.id = id_of(&node.pkcs8);
         self.start(index);
+    }
+
+    /// Gives these boards, before their start, the store of a release that had files but no trash.
+    pub fn use_format_3(&mut self, boards: &[usize]) {
+        for index in boards {
+            let metas = &mut self.nodes[*index].storage.metas;
+            metas.insert(roundel_base::store::META_RAISED, Default::default());
+        }
     }
 
     pub fn start_all(&mut self) {

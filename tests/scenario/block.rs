@@ -74,9 +74,10 @@ fn second_source_of_a_refill_does_not_start_again_and_again() {
 fn filter_in_parts_frees_garbage_and_no_block_in_use() {
     for has_older_board in [false, true] {
         let mut world = ring(5);
-        world.kill(4);
+        (0..5).for_each(|at| world.kill(at));
         world.nodes[4].lacks_reports = has_older_board;
-        world.start(4);
+        world.use_format_3(&all(5));
+        world.start_all();
         world.converge(&all(5), SECOND * 20);
         for number in 0..40 {
             put(&mut world, 0, &number.to_string(), (number, 9_000)).unwrap();

@@ -62,7 +62,7 @@ pub fn name(key: &str) -> ObjectName {
     ObjectName::new(bucket(), key).unwrap()
 }
 
-/// Stores the object with this id and size, and makes the bucket if needed.
+/// Stores the object with this id and size, and makes the bucket if needed, without a trash.
 pub fn put(
     world: &mut World,
     at: usize,
@@ -72,7 +72,7 @@ pub fn put(
     let name = name(key);
     run(world, at, async move |objects| {
         if objects.check_bucket(name.bucket()).await.is_err() {
-            objects.create_bucket(name.bucket(), 1).await?;
+            objects.create_bucket_with(name.bucket(), 1, false).await?;
         }
         task::put(objects, &name, object, &Condition::None)
             .await
@@ -475,7 +475,12 @@ fn revoking_a_removed_board_ends_the_wait_on_every_board() {
 /// Two boards copy objects during a partition and are removed. The others delete the originals.
 #[test]
 fn copies_made_by_removed_boards_keep_their_blocks() {
-    let mut world = ring(5);
+    // With format 4, two boards of five cannot rule out that the bucket logs its writes.
+    let mut world = World::new(5);
+    (world.tombstone_age, world.grace_time) = (DELAY, SECOND * 30);
+    world.use_format_3(&all(5));
+    world.start_all();
+    world.converge(&all(5), SECOND * 20);
     for id in 0..12 {
         put(&mut world, 0, &format!("{id}"), (id, 9_000)).unwrap();
     }

@@ -24,6 +24,7 @@ fn world(has_history: bool) -> World {
             keep_s: 600,
             warns: false,
             is_copy: false,
+            is_default: false,
         };
         run(&mut world, 0, async move |it| {
             it.set_history(Some(&bucket()), settings).await

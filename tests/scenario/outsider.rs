@@ -162,6 +162,7 @@ fn ring_and_older_board(has_key_file: bool) -> World {
     let mut world = World::new(3);
     world.key = world.key.take().filter(|_| has_key_file);
     world.nodes[2].lacks_reports = true;
+    world.use_format_3(&[0, 1]);
     apart(&mut world, 2);
     file::put(&mut world, 0, "a", (1, 100)).unwrap();
     world
@@ -220,6 +221,7 @@ fn new_board_joins_an_older_ring_if_it_is_blank_or_was_accepted_there() {
         let mut world = World::new(3);
         world.key = world.key.take().filter(|_| has_key_file);
         (0..2).for_each(|at| world.nodes[at].lacks_reports = true);
+        world.use_format_3(&[0, 1]);
         apart(&mut world, 2);
         file::put(&mut world, 0, "a", (1, 100)).unwrap();
         if is_accepted {

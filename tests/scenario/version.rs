@@ -31,6 +31,7 @@ fn switch_on(world: &mut World, at: usize) -> Result<(), ObjectError> {
         keep_s: (PERIOD * KEEP_PERIODS).as_secs(),
         warns: true,
         is_copy: false,
+        is_default: false,
     };
     run(world, at, async move |it| {
         it.set_history(Some(&bucket()), settings).await
@@ -87,7 +88,7 @@ pub fn undo(world: &mut World, path: &'static str, time: Option<Stamp>) -> Undon
             by: &[],
             path,
             time,
-            moves: &it.moves(&bucket(), 0).await?,
+            moves: &it.moves(&bucket(), "", 0).await?,
             removes_new: time.is_some(),
             is_applied: true,
             may_use_reserve: true,
@@ -134,11 +135,10 @@ fn raise_names_a_board_that_is_offline_or_older_and_changes_nothing() {
     world.nodes[2].lacks_reports = true;
     world.start_all();
     world.converge(&all(3), SECOND * 4);
-    put(&mut world, 0, "a", (1, SIZE)).unwrap();
     let enabled = run(&mut world, 0, async |it| {
         it.set_versioning(&bucket(), Versioning::Enabled).await
     });
-    assert_eq!(enabled, Err(HistoryError::NotRaised(bucket()).into()));
+    assert_eq!(enabled, Err(HistoryError::NotRaised.into()));
     world.sent.clear();
     for at in [0, 2] {
         let error = switch_on(&mut world, at).unwrap_err().to_string();
@@ -162,6 +162,7 @@ fn raise_names_a_board_that_is_offline_or_older_and_changes_nothing() {
     switch_on(&mut world, 0).unwrap();
     world.run_for(SECOND);
     assert_eq!(raised(&world), [true; 3]);
+    put(&mut world, 0, "a", (1, SIZE)).unwrap();
     assert_eq!(get(&mut world, 2, "a"), Ok(1));
 }
 

@@ -7,6 +7,7 @@
 //! | `line` | the connections between sites, in place of `front/site/net` |
 //! | `client` | HTTP and JSON-RPC requests |
 //! | `health` | the catalogue of problems, and the readers that must agree on them |
+//! | `trash` | the trash that buckets have by default |
 //! | `council`, `watch`, `copy`, `restore`, `whole`, `notify` | workloads and their checks |
 
 #[path = "../driver/mod.rs"]
@@ -25,6 +26,7 @@ mod line;
 mod notify;
 mod old_version;
 mod restore;
+mod trash;
 mod watch;
 mod whole;
 mod world;

@@ -75,7 +75,6 @@ fn keeper_reports_the_time_before_an_attack_also_after_its_undo() {
         insist(ring, "set_bucket", json!({"bucket": "box"})).await;
         let pass = json!({"bucket": "box", "keep_s": 86_400, "now": true});
         insist(ring, "set_history", pass.clone()).await;
-        drop(any_board(ring).await.spawn(roundel_service::keep_histories));
         for content in ["good", "junk", "good"] {
             for key in 0..12 {
                 let (request, body) = (format!("PUT /files/box/{key}"), format!("{content}{key}"));

@@ -15,6 +15,7 @@ use roundel_base::call::{Call, CallError, CallId, Reply};
 use roundel_base::id::Id;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt, seeded};
+use roundel_base::store::META_RAISED;
 use roundel_base::time::Time;
 use roundel_security::hex;
 use roundel_service::http::caller::Keys;
@@ -257,6 +258,7 @@ impl Board {
             let env = environment::environment(node.id, node.endpoint);
             (env, watch::Sender::new(self.keys(ring)))
         });
+        env.version = "simulated".into();
         env.entrance.keys = keys.subscribe();
         env.entrance.now = Arc::new(move || self.with_ring(|it| it.clock_of(self.index)));
         (env.program, env.seed) = (program.subscribe(), with(|it| it.rng.random()));
@@ -277,6 +279,13 @@ impl Board {
         drop(self.spawn(async move |service| line::supervise(self, service).await));
         drop(self.spawn(async move |it| notify::run(it, self, Default::default()).await));
         drop(self.spawn(roundel_service::backup::run));
+        drop(self.spawn(async move |service| {
+            while !self.with_ring(|it| it.nodes[self.index].storage.metas.contains_key(META_RAISED))
+            {
+                sleep(SECOND).await;
+            }
+            roundel_service::keep_histories(service).await;
+        }));
     }
 
     pub fn kill(self) {

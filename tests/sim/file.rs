@@ -251,7 +251,8 @@ fn start(world: &mut World, client: usize, history: &Shared) -> Option<Running> 
     let task = Task::new(id, move |objects, ring| async move {
         let bucket = BucketName::new("sim").unwrap();
         if objects.check_bucket(&bucket).await.is_err() {
-            let _ = objects.create_bucket(&bucket, 0).await;
+            // A trash would keep the blocks that these clients make garbage. `version` has one.
+            let _ = objects.create_bucket_with(&bucket, 0, false).await;
         } else if client < OWNERS {
             let _ = use_own_name(&objects, &ring, (client, id), rng, &history).await;
         } else {

@@ -139,10 +139,11 @@ fn set_up(world: &mut World, model: &Shared) {
         keep_s: KEEP.as_secs() * SPEED,
         warns: false,
         is_copy: false,
+        is_default: false,
     };
     let is_versioned = world.rng.coin();
     insist(world, model, async |it| {
-        it.create_bucket(&bucket(), 0).await
+        it.create_bucket_with(&bucket(), 0, false).await
     });
     for number in 0..NAMES / 2 {
         let id = world.next_call_id().0;

@@ -15,6 +15,7 @@ use roundel_base::item::{Item, Key, Record, Value};
 use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::merge::{BoardTag, Mutation, Writer, shown};
+use roundel_base::object::history::{HistoryCall, Role};
 use roundel_base::object::{
     BucketName, Content, Extent, FileCall, FileReply, Hold, Object, Stored, Usage, extents_of, key,
 };
@@ -304,6 +305,12 @@ impl Store {
                 room_bytes: self.room_bytes(),
                 ..Usage::default()
             })),
+            FileCall::History(HistoryCall::Role(_)) => FileReply::Role(Role {
+                has_history: false,
+                is_first: true,
+                is_whole: true,
+                delay: FREEING_DELAY,
+            }),
             call => panic!("a copy has made the call {call:?}"),
         }))
     }

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::Id;
 use crate::item::{Item, Key, Value};
 use crate::limit;
-use crate::object::{BucketName, Object, ObjectName, Stored, key};
+use crate::object::{BucketName, Object, ObjectName, Stored, extended, key};
 use crate::version::{Stamp, Version};
 
 /// The first letter of the keys of [`BucketRecord`]s.
@@ -254,8 +254,7 @@ macro_rules! bucket_records {
 }
 
 bucket_records! {
-    Counter = 'c', Dismissal = 'd', Horizon = 'h', Settings = 's', Totals = 't', Versioning = 'v',
-    WriteMark = 'w'
+    Counter = 'c', Dismissal = 'd', Horizon = 'h', Versioning = 'v', WriteMark = 'w'
 }
 
 /// The running time by which the trash ages. A bucket logs its writes once it has this record.
@@ -267,7 +266,7 @@ pub struct Counter {
     pub began_ms: u64,
 }
 
-/// The owner's settings.
+/// The settings of a bucket's trash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// Seconds of running time for which the trash keeps an entry. With 0 it is skipped.
@@ -276,6 +275,36 @@ pub struct Settings {
     pub warns: bool,
     /// The bucket is the copy of a site's share, and its history replaces the old objects.
     pub is_copy: bool,
+    /// The ring has given the bucket these settings, and the owner has not chosen them.
+    #[serde(skip)]
+    pub is_default: bool,
+}
+
+impl Settings {
+    /// The settings of a bucket whose owner has chosen none.
+    pub const DEFAULT: Settings = Settings {
+        keep_s: 30 * 86_400,
+        warns: true,
+        is_copy: false,
+        is_default: true,
+    };
+}
+
+impl Stored for Settings {
+    fn to_value(&self) -> Value {
+        extended::encode(*self, self.is_default)
+    }
+
+    fn from_value(value: &Value) -> Option<Self> {
+        extended::decode(value).map(|(first, is_default)| Settings {
+            is_default,
+            ..first
+        })
+    }
+}
+
+impl BucketRecord for Settings {
+    const KIND: char = 's';
 }
 
 /// The state of S3 versioning.
@@ -315,6 +344,26 @@ pub struct Totals {
     pub has_waiting: bool,
     /// The last warning, which may have been dismissed since.
     pub warning: Option<Warning>,
+    /// The bytes of the current files, or `None` if the pass has not counted them.
+    #[serde(skip)]
+    pub file_bytes: Option<u64>,
+}
+
+impl Stored for Totals {
+    fn to_value(&self) -> Value {
+        extended::encode(*self, self.file_bytes)
+    }
+
+    fn from_value(value: &Value) -> Option<Self> {
+        extended::decode(value).map(|(first, file_bytes)| Totals {
+            file_bytes,
+            ..first
+        })
+    }
+}
+
+impl BucketRecord for Totals {
+    const KIND: char = 't';
 }
 
 /// Much of a bucket was replaced or removed.
@@ -390,6 +439,28 @@ mod tests {
             let [lookup, tombstone] = a.versions_above();
             prop_assert!(older < lookup && lookup < tombstone && tombstone < newer);
         }
+    }
+
+    #[test]
+    fn settings_and_totals_of_the_last_release_are_a_prefix_and_count_as_chosen() {
+        let chosen = Settings {
+            is_default: false,
+            ..Settings::DEFAULT
+        };
+        let stored = Value::Binary(b"\x01\x80\x9a\x9e\x01\x01\x00"[..].into());
+        assert_eq!(Settings::from_value(&stored), Some(chosen));
+        let value = Settings::DEFAULT.to_value();
+        assert!(value.bytes().starts_with(stored.bytes()));
+        assert_eq!(Settings::from_value(&value), Some(Settings::DEFAULT));
+
+        let stored = Value::Binary(b"\x01\0\0\0\0\0"[..].into());
+        assert_eq!(Totals::from_value(&stored), Some(Totals::default()));
+        let totals = Totals {
+            file_bytes: Some(7),
+            ..Totals::default()
+        };
+        assert!(totals.to_value().bytes().starts_with(stored.bytes()));
+        assert_eq!(Totals::from_value(&totals.to_value()), Some(totals));
     }
 
     #[test]

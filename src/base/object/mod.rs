@@ -21,6 +21,7 @@
 //! [`history`] adds the letters `h`, `t` and `v`.
 
 mod call;
+pub mod extended;
 mod filter;
 pub mod history;
 pub mod key;

@@ -1,4 +1,4 @@
-//! `roundel history`: switches the history of a bucket on, shows it, and purges it.
+//! `roundel history`: shows the trash of a bucket, sets how long it keeps files, and empties it.
 
 use std::io::{IsTerminal, Write, stdin};
 
@@ -23,17 +23,18 @@ const DAY_S: u64 = 86_400;
 /// Arguments of `roundel history`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A bucket with history keeps removed and replaced files. `roundel undo` brings them back, and \
-`roundel ls` and `roundel cp` read them with --as-of. Without options, this command shows the \
-history. Its first use with --keep upgrades the storage format, which older releases cannot open.
+Every bucket keeps removed and replaced files in its trash for 30 days, unless you choose another \
+time. `roundel undo` brings them back, and `roundel ls` and `roundel cp` read them with --as-of. \
+Without options, this command shows how much each trash holds.
 
 Examples:
-  roundel history ring:photos --keep 30d
-  roundel history --default --keep 30d
+  roundel history ring:photos --keep 1y
+  roundel history ring:camera --keep 0
+  roundel history --default --keep 7d
   roundel history ring:photos --purge --written-after 2h")]
 #[command(group = clap::ArgGroup::new("answer").args(["dismiss", "normal"]).multiple(true))]
 pub(crate) struct Args {
-    /// The bucket [default: show all that have history].
+    /// The bucket [default: show all].
     #[arg(value_name = "ring:BUCKET")]
     bucket: Option<String>,
     /// Keep removed and replaced files for this long, such as 30d, 4w, 6mo or 1y. With 0, keep
@@ -150,9 +151,6 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         purge(client, bucket, &args).await?;
     } else if is_change {
         confirm_change(&state, &args, is_asked)?;
-        if args.keep.is_some() {
-            confirm_raise(&state, args.yes)?;
-        }
         let params = json!({"bucket": bucket, "default": args.default, "keep_s": args.keep,
             "warn": warn, "dismiss": args.dismiss, "now": args.now, "as_of": args.as_of,
             "force": args.force.then_some(true), "normal": normal});
@@ -183,23 +181,7 @@ fn parse_bucket(text: &str) -> Result<String, Failure> {
     let location = Location::parse(text, next)?;
     match location.key.is_empty() {
         true => Ok(location.bucket.to_string()),
-        false => Err(Failure::usage("history is set for a whole bucket", next)),
-    }
-}
-
-/// Says that history upgrades the storage format, unless the result of `get_history` shows that it
-/// has. On a terminal it then asks.
-pub(crate) fn confirm_raise(state: &Value, is_confirmed: bool) -> Result<(), Failure> {
-    if state["raised"] == true {
-        return Ok(());
-    }
-    note(
-        "history upgrades the storage format of every board; older releases cannot open it \
-         afterwards",
-    );
-    match is_confirmed || !stdin().is_terminal() {
-        true => Ok(()),
-        false => ask("Upgrade it?"),
+        false => Err(Failure::usage("a trash belongs to a whole bucket", next)),
     }
 }
 
@@ -268,21 +250,16 @@ fn show(state: &Value, bucket: Option<&str>, out: &mut Out) -> Result<(), Failur
     for row in rows {
         writeln!(out, "{}", describe(row))?;
     }
-    if let (Some(keep_s), None) = (state["default_keep_s"].as_u64(), bucket) {
-        writeln!(
-            out,
+    let text = match (state["default_keep_s"].as_u64(), bucket) {
+        (_, Some(_)) if !rows.is_empty() => return Ok(()),
+        (_, Some(bucket)) => format!("ring:{bucket} keeps no removed or replaced files"),
+        (None, None) => "new buckets keep no removed or replaced files".to_owned(),
+        (Some(keep_s), None) => format!(
             "new buckets keep removed and replaced files for {}",
             format_keep(keep_s)
-        )?;
-    } else if rows.is_empty() {
-        let subject = bucket.map_or("no bucket has".to_owned(), |it| format!("ring:{it} has no"));
-        let bucket = bucket.unwrap_or("BUCKET");
-        writeln!(
-            out,
-            "{subject} history; switch it on with `roundel history ring:{bucket} --keep 30d`"
-        )?;
-    }
-    Ok(())
+        ),
+    };
+    Ok(writeln!(out, "{text}")?)
 }
 
 fn describe(row: &Value) -> String {

@@ -38,8 +38,7 @@ const UNDO: (&str, [&str; 11]) = (
 #[command(after_help = "\
 Shows what it will do and what it leaves out, and asks. Without --as-of it restores the removed \
 files. It goes back to the time of a warning instead with --remove-new, or for a whole bucket from \
-which nothing was removed since. No data is copied, and an undo can itself be undone. The bucket \
-needs history: see `roundel history`.
+which nothing was removed since. No data is copied, and an undo can itself be undone.
 
 Examples:
   roundel undo ring:photos

@@ -158,9 +158,6 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
              restore, and never with a program that deletes what is not listed, like `rclone sync`",
         );
     }
-    if let (Some(bucket), "write", false) = (&args.bucket, &*args.scope, args.restore) {
-        recommend_history(client, bucket).await;
-    }
     if args.client.json {
         let all = json!({
             "access_key": pair.access_key, "secret_key": pair.secret_key, "region": REGION,
@@ -197,20 +194,6 @@ async fn make_pair(client: &mut Client, args: &Args) -> Result<Pair, Failure> {
     }
     let pair = client.call_as("_make_s3_key", &params).await;
     pair.map_err(failure_of)
-}
-
-async fn recommend_history(client: &mut Client, bucket: &str) {
-    let state = crate::file::earlier::call(client, "_get_history", json!({"bucket": bucket}));
-    let Ok(state) = state.await else {
-        return;
-    };
-    if state["buckets"][0]["keep_s"].as_u64() < Some(1) && state["default_keep_s"].is_null() {
-        note(&format!(
-            "whoever steals this key can delete the files; `roundel history ring:{} --keep 30d` \
-             lets you undo that",
-            escaped(bucket)
-        ));
-    }
 }
 
 fn well_known_pair(args: &Args) -> Pair {

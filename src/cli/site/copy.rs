@@ -6,8 +6,6 @@ use super::{EVERYTHING, call, report, size};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::Failure;
-use crate::file::earlier;
-use crate::file::history::confirm_raise;
 use crate::output::out::{Out, escaped, note};
 
 /// Arguments of `roundel site keep`.
@@ -57,12 +55,6 @@ pub(super) struct Args {
 /// Defines the copy, without waiting for its data.
 pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
     let (site, share) = (&args.site, args.share.as_deref().unwrap_or(EVERYTHING));
-    if args.history || (share == EVERYTHING && args.max.is_some()) {
-        confirm_raise(
-            &earlier::call(board, "_get_history", json!({})).await?,
-            false,
-        )?;
-    }
     let params = json!({
         "history": args.history.then_some(true),
         "site": site, "share": share, "max_bytes": args.max, "bucket": args.bucket,

@@ -121,9 +121,8 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         && !(is_whole || args.old || args.stop || args.client.json)
     {
         note(
-            "on a new ring, protect each restored bucket again: switch on its history with \
-             `roundel history`, share it with `roundel site share`, and have the other owner \
-             repeat `roundel site keep`",
+            "on a new ring, protect each restored bucket again: share it with `roundel site \
+             share`, and have the other owner repeat `roundel site keep`",
         );
     }
     refused

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::oneshot;
 
-use roundel_base::object::{Checksum, ChecksumAlgorithm, Object, ObjectName};
+use roundel_base::object::{BucketName, Checksum, ChecksumAlgorithm, Object, ObjectName};
 use roundel_proto::object::ObjectError;
 use roundel_security::hex;
 use roundel_security::sigv4::Chain;
@@ -173,6 +173,7 @@ impl S3Call {
     /// checksum with `algorithm`.
     pub(super) async fn store_body(
         &mut self,
+        bucket: &BucketName,
         algorithm: Option<ChecksumAlgorithm>,
         is_part: bool,
     ) -> Result<Uploaded, Error> {
@@ -182,7 +183,7 @@ impl S3Call {
             Error::new(Code::MissingContentLength, message)
         })?;
         let algorithms = self.algorithms(algorithm);
-        let plan = plan(length, &algorithms, is_part);
+        let plan = plan(bucket, length, &algorithms, is_part);
         let mut upload = self.service.begin_upload(&self.request, plan).await?;
         let mut content = self.content();
         while let Some(bytes) = content.next(&mut self.request).await? {
@@ -199,10 +200,16 @@ impl S3Call {
         &self,
         (name, object): (&ObjectName, &Object),
         range: Range<u64>,
+        bucket: &BucketName,
         algorithm: Option<ChecksumAlgorithm>,
         is_part: bool,
     ) -> Result<Uploaded, Error> {
-        let plan = plan(range.end - range.start, algorithm.as_slice(), is_part);
+        let plan = plan(
+            bucket,
+            range.end - range.start,
+            algorithm.as_slice(),
+            is_part,
+        );
         let mut upload = self.service.begin_upload(&self.request, plan).await?;
         let mut offset = range.start;
         let mut reader = self.objects().reader(object, range);
@@ -278,8 +285,14 @@ fn wrong_length() -> Error {
     mismatch(Code::IncompleteBody, "its declared length")
 }
 
-fn plan(length: u64, algorithms: &[ChecksumAlgorithm], is_part: bool) -> UploadPlan<'_> {
+fn plan<'a>(
+    bucket: &'a BucketName,
+    length: u64,
+    algorithms: &'a [ChecksumAlgorithm],
+    is_part: bool,
+) -> UploadPlan<'a> {
     UploadPlan {
+        bucket,
         length: Some(length),
         bytes_max: CONTENT_BYTES_MAX,
         algorithms,

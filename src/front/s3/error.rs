@@ -16,6 +16,7 @@ impl From<FileError> for Error {
             FileError::Object(ObjectError::NoSuchKey) => Code::NoSuchKey,
             FileError::Object(ObjectError::NoSuchUpload) => Code::NoSuchUpload,
             FileError::Object(ObjectError::BucketNotEmpty) => Code::BucketNotEmpty,
+            FileError::Object(ObjectError::TrashFull(_)) => Code::QuotaExceeded,
             FileError::Object(ObjectError::Conflict) => Code::ConditionalRequestConflict,
             FileError::Object(ObjectError::InvalidPart(_)) => Code::InvalidPart,
             FileError::Object(ObjectError::InvalidPartOrder) => Code::InvalidPartOrder,

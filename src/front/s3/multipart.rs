@@ -1,7 +1,7 @@
 //! Multipart uploads, and the entity tag and checksum of the object that they make.
 
 use roundel_base::object::{
-    Checksum, ChecksumAlgorithm, Metadata, Object, ObjectName, Upload, UploadId,
+    BucketName, Checksum, ChecksumAlgorithm, Metadata, Object, ObjectName, Upload, UploadId,
 };
 use roundel_proto::object::{Assembly, Completion, ObjectError};
 use roundel_security::hex;
@@ -58,8 +58,8 @@ impl S3Call {
         let upload = objects.upload(name, id).await.map_err(failed)?;
         let algorithm = upload.algorithm.or(self.payload.algorithm);
         let uploaded = match from {
-            Some(from) => self.copy_range(from, algorithm).await?,
-            None => self.store_body(algorithm, true).await?,
+            Some(from) => self.copy_range(from, name.bucket(), algorithm).await?,
+            None => self.store_body(name.bucket(), algorithm, true).await?,
         };
         self.check_write(name.bucket())?;
         let attributes = self.attributes(&uploaded, algorithm, Metadata::new());
@@ -158,6 +158,7 @@ impl S3Call {
     async fn copy_range(
         &self,
         from: &CopySource,
+        bucket: &BucketName,
         algorithm: Option<ChecksumAlgorithm>,
     ) -> Result<Uploaded, Error> {
         let object = self.source(from).await?.object;
@@ -168,7 +169,8 @@ impl S3Call {
             return Err(Error::new(Code::InvalidRange, message));
         }
         let source = (&from.name, &object);
-        self.store_copy(source, range, algorithm, true).await
+        self.store_copy(source, range, bucket, algorithm, true)
+            .await
     }
 
     fn completed(&self, name: &ObjectName, object: &Object) -> StreamAnswer {

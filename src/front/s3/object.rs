@@ -63,7 +63,7 @@ impl S3Call {
     ) -> Outcome {
         self.check_destination(name, &metadata).await?;
         let algorithm = self.payload.algorithm;
-        let uploaded = self.store_body(algorithm, false).await?;
+        let uploaded = self.store_body(name.bucket(), algorithm, false).await?;
         let committed = self.commit(name, uploaded, metadata, wanted).await?;
         self.service.note_upload(&self.access_key, name);
         let object = &committed.object;
@@ -100,7 +100,9 @@ impl S3Call {
             committed
         } else {
             let (whole, source) = (0..source.object.size(), (&from.name, &source.object));
-            let uploaded = self.store_copy(source, whole, algorithm, false).await?;
+            let uploaded = self
+                .store_copy(source, whole, name.bucket(), algorithm, false)
+                .await?;
             self.commit(name, uploaded, metadata, wanted).await?
         };
         let (mut xml, object) = (Writer::new("CopyObjectResult"), &committed.object);

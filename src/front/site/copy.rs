@@ -132,6 +132,7 @@ impl Sites<'_> {
                 keep_s: u64::from(wanted.keep_days) * 86_400,
                 warns: old.is_none_or(|it| it.warns),
                 is_copy: true,
+                is_default: false,
             };
             objects.set_history(Some(bucket), settings).await?;
         }

@@ -2,7 +2,7 @@
 
 use roundel_base::access::Scope;
 use roundel_base::mtime;
-use roundel_base::object::{Object, ObjectName};
+use roundel_base::object::{BucketName, Object, ObjectName};
 use roundel_proto::object::folder::{Resource, marker_of};
 use roundel_proto::object::{Attributes, Condition};
 use roundel_service::file::{
@@ -66,7 +66,7 @@ impl DavCall {
         )];
         self.check_locks(&write).await?;
         let started = self.service.now().time;
-        let uploaded = self.store().await?;
+        let uploaded = self.store(name.bucket()).await?;
         if md5.is_some_and(|md5| md5 != uploaded.sums.md5) {
             return refused(400, "the body does not match Content-MD5; send it again");
         }
@@ -148,9 +148,10 @@ impl DavCall {
     }
 
     /// Stores the body. Finder sends it in chunks, and its length in a field of its own.
-    async fn store(&mut self) -> Result<Uploaded, Rejection> {
+    async fn store(&mut self, bucket: &BucketName) -> Result<Uploaded, Rejection> {
         let expected = self.request.header("x-expected-entity-length");
         let plan = UploadPlan {
+            bucket,
             length: self
                 .request
                 .length

@@ -3,7 +3,6 @@
 use super::Board;
 use super::bucket::{Form, check_mutation};
 use super::context::CallPurpose;
-use super::file::Format;
 use super::own::{reads_history_record, uses_own_keys};
 use super::rotation::Absence;
 use roundel_base::activity::KeyCall;
@@ -44,7 +43,7 @@ impl Board {
             }
             Call::Strong(StrongCall::Etcd(ref etcd)) if self.needs_raise(etcd) => self
                 .files
-                .raise_ring(&mut self.cx, id, Format::Files, Some(Box::new(call))),
+                .raise_ring(&mut self.cx, id, Some(Box::new(call))),
             Call::File(call) => self.call_file(id, call),
             Call::Check(InternalCall::Resume) => {
                 self.member.stop_waiting(&mut self.cx);
@@ -182,9 +181,7 @@ impl Board {
         if let Call::Mutate { key, mutation, .. } = &call {
             check_mutation(cx, key, mutation)?;
             if !cx.files.is_raised && mutation.kind().is_some() {
-                return self
-                    .files
-                    .raise_ring(cx, id, Format::Files, Some(Box::new(call)));
+                return self.files.raise_ring(cx, id, Some(Box::new(call)));
             }
         }
         match call {

@@ -3,6 +3,7 @@
 use super::Board;
 use super::call::{FORWARDED_BYTES_MAX, FinishedCall};
 use super::context::{CallPurpose, DataEvent, PeerPage, Phase};
+use super::file::Format;
 use super::link::is_routable;
 use roundel_base::call::{CallError, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
@@ -152,7 +153,7 @@ impl Board {
             self.strong.handle_unsupported(&mut self.cx, from);
         }
         if kind == Message::FILE {
-            self.files.on_unready(&mut self.cx, from);
+            self.files.on_unready(&mut self.cx, from, Format::Files);
         }
         if kind == Message::PROGRAM {
             self.program.refused_by(&mut self.cx, from);

@@ -2,7 +2,6 @@
 
 use super::Board;
 use super::context::LoadPurpose;
-use super::file::Format;
 use roundel_base::call::{
     Call, CallError, CallId, Consistency, Coverage, Rejection, Reply, Unavailability,
 };
@@ -37,7 +36,7 @@ impl Board {
     ) -> Result<Option<Reply>, CallError> {
         let cx = &mut self.cx;
         let reply = match call {
-            FileCall::Raise => return self.files.raise_ring(cx, id, Format::Files, None),
+            FileCall::Raise => return self.files.raise_ring(cx, id, None),
             FileCall::History(call) => return self.call_history(id, call),
             FileCall::Usage => return self.files.ask_usage(cx, id, false),
             FileCall::Hold { extents, last } => {

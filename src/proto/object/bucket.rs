@@ -54,7 +54,8 @@ impl<R: Ring> Objects<R> {
         }
         // This comes first, so that no bucket exists without its default.
         if has_default_history && (known.is_ok() || self.check_bucket(name).await.is_err()) {
-            Box::pin(self.apply_default(name)).await?;
+            let default = self.default_history().await?;
+            Box::pin(self.apply_default(name, default)).await?;
         }
         self.write(key::bucket(name), Bucket { time_ms }.to_value())
             .await?;
@@ -85,7 +86,7 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    /// Deletes an empty bucket, and aborts its multipart uploads. The owner's history stays.
+    /// Deletes an empty bucket, and aborts its multipart uploads. Its trash stays.
     ///
     /// # Errors
     /// [`ObjectError::BucketNotEmpty`], or as [`Objects::bucket`].

@@ -52,12 +52,19 @@ pub enum ObjectError {
     /// Too few boards have room. Holds the name of the board with the least.
     #[error(
         "the ring has no room for this file: {0} is full, and perhaps others (files leave at least \
-         {mib} MiB of each disk free); remove files and wait 20 minutes, or see `roundel status` \
-         for the disks to replace by larger ones. After damage, `roundel check --accept` frees the \
-         space that was kept for a recovery",
+         {mib} MiB of each disk free); remove files, empty their trash and wait 20 minutes, or \
+         see `roundel status` for the disks to replace by larger ones. After damage, `roundel \
+         check --accept` frees the space that was kept for a recovery",
         mib = (limit::FREE_BYTES_PUT_MIN + limit::FREE_BYTES_BLOCK_EXTRA) >> 20
     )]
     Full(String),
+    /// The ring is nearly full, and keeps the room that is left for the other buckets.
+    #[error(
+        "the ring is nearly full, and the trash of the bucket {0} takes much of it, so this \
+         bucket takes no uploads; choose Trash on the web page to empty it or to keep none there, \
+         or run `roundel history ring:{0}` with --purge or --keep 0"
+    )]
+    TrashFull(BucketName),
     /// Every board answered, and none has a valid replica of a block.
     #[error(
         "a part of this file is damaged or missing on every board, or the file was deleted while \
@@ -81,15 +88,16 @@ pub enum ObjectError {
 pub enum HistoryError {
     /// The bucket logs no writes.
     #[error(
-        "the bucket {0} has no history; switch it on with `roundel history ring:{0} --keep 30d`"
+        "the bucket {0} has no trash; `roundel history ring:{0} --keep 30d` keeps the files that \
+         are removed or replaced from now on"
     )]
     Off(BucketName),
     /// The ring lacks store format 4.
     #[error(
-        "versioning needs a newer storage format, which only the ring's owner can choose; run \
-         `roundel history ring:{0} --keep 30d` once"
+        "versioning works once every board is online and has finished its update; see `roundel \
+         nodes`"
     )]
-    NotRaised(BucketName),
+    NotRaised,
     /// The file has no version with this id.
     #[error("this version does not exist; list the versions with `roundel ls --versions`")]
     NoSuchVersion,

@@ -24,7 +24,6 @@ pub struct Handle {
     pub(super) changes: watch::Receiver<()>,
     pub(super) raised: watch::Receiver<bool>,
     pub(super) front: watch::Receiver<Front>,
-    pub(super) history: watch::Receiver<bool>,
     pub(super) keys: watch::Receiver<Arc<Keys>>,
     pub(super) program: watch::Receiver<Arc<Program>>,
 }
@@ -66,12 +65,6 @@ impl Handle {
     /// Subscribes to whether the board is raised, so that the ring may have files.
     pub fn raised(&self) -> watch::Receiver<bool> {
         self.raised.clone()
-    }
-
-    /// Subscribes to whether the store has format 4, so that buckets may have history.
-    #[doc(hidden)]
-    pub fn history(&self) -> watch::Receiver<bool> {
-        self.history.clone()
     }
 
     /// Subscribes to this board's part in serving the ring's name and address.

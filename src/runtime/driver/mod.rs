@@ -243,7 +243,7 @@ impl Driver {
         let (changed, changes) = watch::channel(());
         let (keys_in, keys) = watch::channel(keys_of(&parts.board));
         let (program_in, program) = watch::channel(Arc::default());
-        let (owner, raised, history) = (parts.owner, parts.store.raised(), parts.store.history());
+        let (owner, raised) = (parts.owner, parts.store.raised());
         owner.set_generation(parts.board.keys().generation());
         let (keyrings, keyrings_written) =
             keyring::writer_with_owner(parts.keyring, Some(owner.clone()));
@@ -292,7 +292,6 @@ impl Driver {
                 hints: hints_in,
                 changes,
                 raised,
-                history,
                 front,
                 keys,
                 program,

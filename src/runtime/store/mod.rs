@@ -311,11 +311,6 @@ impl Store {
         self.shared.is_raised.subscribe()
     }
 
-    /// Subscribes to whether the store has format 4.
-    pub(crate) fn history(&self) -> watch::Receiver<bool> {
-        self.shared.has_history.subscribe()
-    }
-
     /// Returns [`Tree::total`] of all durable items.
     pub fn tree_digest(&self) -> u128 {
         self.shared.tree().total()
@@ -384,7 +379,7 @@ struct Shared {
     /// The store has format 3.
     is_raised: watch::Sender<bool>,
     /// The store has format 4.
-    has_history: watch::Sender<bool>,
+    has_history: AtomicBool,
 }
 
 impl Shared {

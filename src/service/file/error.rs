@@ -75,10 +75,12 @@ fn status_of(error: &ObjectError) -> u16 {
         | ObjectError::MetadataTooLarge => 400,
         ObjectError::History(HistoryError::NoSuchVersion) => 404,
         ObjectError::History(HistoryError::Marker) => 405,
-        ObjectError::History(HistoryError::NotRaised(_)) => 501,
+        ObjectError::History(HistoryError::NotRaised) => 501,
         ObjectError::History(_) => 400,
         ObjectError::ListIncomplete => 503,
-        ObjectError::Full(_) | ObjectError::Ring(CallError::Full | CallError::NoRoom(_)) => 507,
+        ObjectError::Full(_)
+        | ObjectError::TrashFull(_)
+        | ObjectError::Ring(CallError::Full | CallError::NoRoom(_)) => 507,
         ObjectError::BlockLost | ObjectError::Unreadable => 500,
         ObjectError::Ring(error) => Failure::from(error.clone()).status(),
     }

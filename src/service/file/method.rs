@@ -230,6 +230,10 @@ impl Service {
             return Ok(describe(&name, &object));
         }
         self.create_missing_bucket(name.bucket(), time_ms).await?;
+        (self
+            .histories()
+            .check_room(name.bucket(), content.len() as u64))
+        .await?;
         let objects = self.objects_for(context);
         let mut writer = objects.writer();
         writer.write(&content, 1).await?;

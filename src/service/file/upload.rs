@@ -3,7 +3,7 @@
 //! The result is not visible yet. The front end compares the checksums with the client's, and then
 //! passes the content to `Objects::put` or `Objects::put_part`.
 
-use roundel_base::object::{BLOCK_BYTES, ChecksumAlgorithm, Metadata, is_stored_field};
+use roundel_base::object::{BLOCK_BYTES, BucketName, ChecksumAlgorithm, Metadata, is_stored_field};
 use roundel_proto::object::{Condition, ObjectError, Writer, Written, check_metadata};
 use roundel_wire::conditional::{Conditions, Validators, Verdict, parse_date, strong_tags};
 
@@ -18,6 +18,8 @@ use crate::stream::{Headers, StreamRequest};
 /// What is known about content before it arrives.
 #[derive(Clone, Copy, Debug)]
 pub struct UploadPlan<'a> {
+    /// The bucket that it is for.
+    pub bucket: &'a BucketName,
     /// Its length in bytes, if declared. More is refused; the front end checks for less.
     pub length: Option<u64>,
     /// The largest length that is allowed.
@@ -52,8 +54,8 @@ impl Service {
     /// does not read the request's body.
     ///
     /// # Errors
-    /// [`FileError::TooLarge`], [`FileError::Busy`], [`FileError::Overloaded`] or
-    /// [`ObjectError::Full`].
+    /// [`FileError::TooLarge`], [`FileError::Busy`], [`FileError::Overloaded`],
+    /// [`ObjectError::Full`] or [`ObjectError::TrashFull`].
     pub async fn begin_upload(
         &self,
         request: &StreamRequest,
@@ -79,6 +81,8 @@ impl Service {
                 Some(transfer)
             }
         };
+        let bytes = plan.length.unwrap_or(BLOCK_BYTES as u64);
+        Box::pin(self.histories().check_room(plan.bucket, bytes)).await?;
         Ok(Upload {
             writer: objects.writer(),
             hasher: Hasher::new(plan.algorithms, request.account.carrier.clone()),

@@ -56,12 +56,13 @@ struct History {
     warn: bool,
 }
 
-impl From<Settings> for History {
-    fn from(Settings { keep_s, warns, .. }: Settings) -> Self {
-        History {
-            keep_s,
-            warn: warns,
-        }
+impl History {
+    /// Returns the settings if the owner has chosen them. A new ring has the others by itself.
+    fn chosen(settings: Settings) -> Option<Self> {
+        (!settings.is_default).then_some(History {
+            keep_s: settings.keep_s,
+            warn: settings.warns,
+        })
     }
 }
 
@@ -78,7 +79,10 @@ impl Portable<'_> {
         let (objects, mut buckets) = (self.0.objects(), BTreeMap::new());
         for (name, _) in objects.buckets().await? {
             if is_included(&name) {
-                let history = objects.nearest::<Settings>(&name).await?.map(History::from);
+                let history = objects
+                    .nearest::<Settings>(&name)
+                    .await?
+                    .and_then(History::chosen);
                 let settings = BucketSettings {
                     history,
                     every_s: self.0.notifier().expected_s(&name),
@@ -91,7 +95,7 @@ impl Portable<'_> {
         program.retain(|list, _| has_scripts && list != "devices");
         Ok(PortableSettings {
             buckets,
-            default_history: objects.default_history().await?.map(History::from),
+            default_history: History::chosen(objects.default_history().await?),
             program,
         })
     }
@@ -142,8 +146,8 @@ impl Portable<'_> {
         if !is_new_ring {
             return Ok(None);
         }
-        if let (Some(History { keep_s, warn }), None) =
-            (settings.default_history, objects.default_history().await?)
+        if let Some(History { keep_s, warn }) = settings.default_history
+            && objects.default_history().await?.is_default
         {
             let params = json!({"default": true, "keep_s": keep_s, "warn": warn});
             self.apply("_set_history", &params, context).await?.ok();

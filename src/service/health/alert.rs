@@ -44,6 +44,8 @@ pub enum AlertKind {
     DiskUnused,
     RoomLow,
     RingFull,
+    /// The trash of a bucket takes much of the room.
+    TrashLarge,
     Repairing,
     RecordsLost,
     FilesDamaged,
@@ -117,6 +119,8 @@ pub enum Action {
     UseDisk,
     GiveDisk,
     MakeRoom,
+    /// Empty the trash of a bucket, or keep none there.
+    LimitTrash,
     CheckFiles,
     CheckNow,
     ShowDamaged,
@@ -235,6 +239,7 @@ impl Alert {
     pub(super) fn hide(&mut self) {
         let headline = match self.kind {
             AlertKind::BucketChanged => "Many files of a bucket were replaced or removed",
+            AlertKind::TrashLarge => "The trash of a bucket takes much of the room",
             AlertKind::FilesRenamed => "Some files are kept under another name",
             AlertKind::BackupOverdue => "A backup is overdue",
             AlertKind::BackupFailed => "A backup has a problem",

@@ -26,7 +26,7 @@ impl Health<'_> {
         let mut schedules = program.definitions().filter_map(|it| it.1.duty.as_ref());
         let is_awaited = service.now().time.since(Time::ZERO) >= START_TIME_MAX
             && (schedules.any(|it| it.when.time_of_day().is_some())
-                || service.histories().is_active()
+                || service.histories().is_used()
                 || service.notifier().expects_backups());
         (is_awaited || self.state().has_missed_time).then_some(Network::NoTime)
     }

@@ -67,6 +67,7 @@ pub use released::{convert, describe_problem, key_of_text, unwritable_voters};
 pub(crate) use released::{describe_finding, problems, room_mib, status_of, verdict};
 pub use report::Report;
 pub(crate) use report::VERDICTS;
+pub(crate) use room::{is_room_low, stored_bytes};
 pub(crate) use unplug::{replicated, unplug_caveat, unplug_reason};
 pub use wording::{REPLACEMENT, Wording, sentences};
 

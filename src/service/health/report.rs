@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use roundel_base::call::{HealthProblem, Overview, Risk};
+use roundel_base::object::Usage;
 use roundel_base::status::BoardStatus;
 
 use super::alert::{Alert, Severity, Subject};
@@ -107,6 +108,11 @@ impl Report {
         problems
             .chain(self.notices.iter().map(|it| (it.describe(reader), None)))
             .collect()
+    }
+
+    /// Returns the room of the files, as the last survey has found it.
+    pub(crate) fn file_usage(&self) -> Option<&Usage> {
+        self.room.files().map(|it| &it.usage)
     }
 
     /// Returns the number of problems that need the owner.

@@ -7,6 +7,7 @@
 use roundel_base::capacity::with_at_least;
 use roundel_base::id::Id;
 use roundel_base::integrity::FileReplicas;
+use roundel_base::object::Usage;
 
 use super::problem::{Fullness, Shortage, Trash};
 use super::purchase::Disks;
@@ -40,11 +41,11 @@ impl Space {
         if usage.is_raised && usage.limited_by.is_none() {
             return;
         }
-        let (left, stored) = (usage.writable_bytes, usage.bytes.max(STORED_BYTES_MIN));
+        let (left, stored) = (usage.writable_bytes, stored_bytes(usage));
         self.is_ample = !usage.is_raised || (are_all_online && has_an_eighth(&files));
         // The boards that are left may be full ones, beside an offline board with ample room.
         let is_known = are_all_online || left > 0;
-        self.is_low = !self.is_ample && (self.is_low || (is_known && left < stored / 9));
+        self.is_low = !self.is_ample && (self.is_low || (is_known && is_room_low(stored, left)));
         self.is_full &= self.is_low;
         if are_all_online {
             let mark = if self.is_short { 7 } else { 9 };
@@ -136,9 +137,19 @@ impl Space {
     }
 }
 
+/// Returns the bytes that a ring counts as holding.
+pub(crate) fn stored_bytes(usage: &Usage) -> u64 {
+    usage.bytes.max(STORED_BYTES_MIN)
+}
+
+/// Returns whether under a tenth of the room is left.
+pub(crate) fn is_room_low(stored_bytes: u64, left_bytes: u64) -> bool {
+    left_bytes < stored_bytes / 9
+}
+
 /// Returns whether over an eighth of the room is free on the boards that have answered.
 fn has_an_eighth(files: &FileReplicas) -> bool {
-    files.usage.writable_bytes > files.usage.bytes.max(STORED_BYTES_MIN) / 7
+    files.usage.writable_bytes > stored_bytes(&files.usage) / 7
 }
 
 #[cfg(test)]

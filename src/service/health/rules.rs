@@ -3,7 +3,7 @@
 
 use super::problem::{
     Access, Backup, Data, Disk, Fullness, Membership, Network, Outage, Problem as P, Release, Room,
-    Strong, System,
+    Strong, System, TrashEffect,
 };
 use Relation::{Causes, Covers, Hides};
 
@@ -82,7 +82,10 @@ const RULES: &[Rule] = &[
     (Hides, |it, other| {
         matches!(
             (it, other),
-            (P::Room(_), P::Disk(Disk::FullForFiles { .. }))
+            (
+                P::Room(Room::Short(_) | Room::Replicas { .. }),
+                P::Disk(Disk::FullForFiles { .. })
+            )
         )
     }),
     // A job without a key cannot repair anything.
@@ -116,6 +119,15 @@ const RULES: &[Rule] = &[
             )
         },
     ),
+    (
+        Causes("The trash may hold the only good files, so undo or accept this change first"),
+        |it, other| match (it, other) {
+            (P::Backup(Backup::BucketChanged(change)), P::Room(Room::Trash(trash))) => {
+                change.bucket == trash.bucket
+            }
+            _ => false,
+        },
+    ),
     (Causes("More room is at hand"), |it, other| {
         matches!(it, P::Disk(Disk::Unused(_))) && (needs_room(other) || matches!(other, P::Room(_)))
     }),
@@ -130,6 +142,9 @@ const RULES: &[Rule] = &[
             };
             other.failing_bucket().is_some_and(|failing| match it {
                 P::Access(Access::KeyRefused { bucket, .. }) => bucket.as_ref() == Some(failing),
+                P::Room(Room::Trash(trash)) => {
+                    trash.bucket == *failing && trash.effect == TrashEffect::StopsBucket
+                }
                 _ => stops_backups(it),
             })
         },
@@ -215,7 +230,7 @@ fn needs_room(problem: &P) -> bool {
     is_disk_full(problem)
         || matches!(
             problem,
-            P::Room(Room::Short(_)) | P::Data(Data::Kept { .. })
+            P::Room(Room::Short(_) | Room::Trash(_)) | P::Data(Data::Kept { .. })
         )
 }
 

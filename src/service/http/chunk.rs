@@ -74,6 +74,7 @@ impl Service {
         let index = index.map_err(|_| Rejection::bad("X-Chunk-Index is invalid; send a number"))?;
         let existed = self.objects().get(name).await.is_ok();
         let plan = UploadPlan {
+            bucket: name.bucket(),
             length: Some(length),
             bytes_max: CHUNK_BYTES_MAX,
             algorithms: &[ChecksumAlgorithm::Sha256],

@@ -156,6 +156,7 @@ impl Service {
             return self.delete_file(request, &target.name).await;
         }
         let plan = UploadPlan {
+            bucket: target.name.bucket(),
             length: request.length,
             bytes_max: FILE_BYTES_MAX,
             algorithms: &[],

@@ -54,7 +54,7 @@ pub(super) const BUCKET: Param = Param::required("bucket", "a bucket's name");
 const KEY: Param = Param::required("key", "the file's name in the bucket");
 pub(super) const AS_OF: Param = Param::optional(
     "as_of",
-    "an earlier time, in ms or as text; needs history and the scope write",
+    "an earlier time, in ms or as text; needs the scope write",
 );
 pub(super) const PARTIAL: Param = Param::optional(
     "partial",

@@ -18,13 +18,13 @@ pub(super) const METHODS: &[Method] = &[
         Scope::Write,
         FileMethod::History(HistoryMethod::Get),
         &[
-            Param::optional("bucket", "a bucket's name; all with history by default"),
+            Param::optional("bucket", "a bucket's name; all by default"),
             Param::optional("time", "a time to interpret, as for as_of"),
         ],
-        "{raised, default_keep_s, buckets: [{name, keep_s, warn, versioning, protected, oldest_ms, \
-         versions, bytes, warning, warnings, numbered, numbered_bytes, needed_until_ms, \
+        "{raised, default_keep_s, buckets: [{name, keep_s, chosen, warn, versioning, protected, \
+         oldest_ms, versions, bytes, warning, warnings, numbered, numbered_bytes, needed_until_ms, \
          unwanted_after_ms, normal, counting, error}], changes, time: {time_ms, text}}",
-        "Reports which buckets have history, the room that it takes, and its warnings.",
+        "Reports how long each bucket keeps its trash, the room that it takes, and its warnings.",
     ),
     method(
         "set_history",
@@ -38,7 +38,7 @@ pub(super) const METHODS: &[Method] = &[
             ),
             Param::optional(
                 "keep_s",
-                "seconds for which old versions stay; 0 skips the trash",
+                "seconds for which old versions stay; 0 keeps no trash",
             ),
             Param::optional("warn", "false: no warning when much changes at once"),
             Param::optional("dismiss", "true to end the warnings"),
@@ -51,7 +51,7 @@ pub(super) const METHODS: &[Method] = &[
             ),
         ],
         "{bucket, keep_s, warn}",
-        "Switches history on, or changes it. The first use upgrades the storage format for good.",
+        "Changes how long a bucket keeps removed and replaced files, or answers its warnings.",
     ),
     method(
         "list_versions",

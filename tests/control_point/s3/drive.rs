@@ -21,8 +21,9 @@ fn litmus_passes_with_and_without_history() {
     let lab = Site::lab("dav-litmus");
     let site = Site::start(&lab, "");
     let output = site.run(&script(
-        r#"test "$(status -X MKCOL "$dav/plain")$(status -X MKCOL "$dav/logged")" = 201201
-        roundel history ring:logged --keep 1d
+        r#"test "$(status -X MKCOL "$dav/logged")" = 201
+        roundel history --default --keep 0
+        test "$(status -X MKCOL "$dav/plain")" = 201
         for bucket in plain logged; do litmus "$dav/$bucket/" "$user" "$password"; done"#,
     ));
     let summaries = Vec::from_iter(output.lines().filter(|it| it.contains("<- summary")));
@@ -53,8 +54,7 @@ fn rclone_and_cadaver_copy_rename_and_compare_a_tree_while_a_board_is_killed() {
         rclone config create drive webdav url="https${dav#http}" vendor=owncloud \
             user="$user" pass="$password" --obscure
         rclone config create nas s3 provider=Other env_auth=true endpoint="$AWS_ENDPOINT_URL"
-        rclone mkdir drive:photos
-        roundel history ring:photos --keep 30d"#,
+        rclone mkdir drive:photos"#,
     ));
     let mut copy = site.spawn(&script(
         "rclone copy --create-empty-src-dirs tree drive:photos/tree",

@@ -13,10 +13,8 @@ fn boto3_and_rclone_read_old_versions_and_the_owner_undoes_their_deletions() {
             "export ROUNDEL_KEY_FILE=cluster.key TZ=UTC\n{fails}\n{commands}"
         ))
     };
-    run(r#"check versioning program_cannot_raise_the_ring
-        fails '--keep 30d' roundel undo ring:papers --yes
-        roundel history ring:papers --keep 30d 2>&1 | grep 'older releases cannot open it'
-        check versioning history_alone_is_invisible versions_are_read_listed_copied_and_deleted \
+    run(
+        r#"check versioning history_alone_is_invisible versions_are_read_listed_copied_and_deleted \
             suspension_replaces_only_the_null_version concurrent_writers_lose_no_version
         rclone config create nas s3 provider=Other env_auth=true endpoint="$AWS_ENDPOINT_URL"
         echo one | rclone rcat nas:papers/d/e
@@ -25,7 +23,8 @@ fn boto3_and_rclone_read_old_versions_and_the_owner_undoes_their_deletions() {
         test "$(rclone cat --s3-version-at "$(cat then)" nas:papers/d)" = one
         test "$(rclone lsf --s3-versions nas:papers/d | wc -l)" = 2
         rclone copy --s3-version-at "$(cat then)" nas:papers earlier
-        check versioning key_deletes_all_versions_and_the_bucket"#);
+        check versioning key_deletes_all_versions_and_the_bucket"#,
+    );
     run(r#"roundel ls --removed ring:papers | grep d/e
         roundel cp -r --as-of "$(cat then)" ring:papers copied
         diff -r earlier copied

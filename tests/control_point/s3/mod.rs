@@ -7,3 +7,4 @@ mod history;
 mod program;
 mod rights;
 mod site;
+mod trash;

@@ -26,14 +26,10 @@ def versions(bucket, page_size=1000):
     ]
 
 
-def program_cannot_raise_the_ring():
+def history_alone_is_invisible():
     S3.create_bucket(Bucket="papers")
     S3.put_object(Bucket="papers", Key="a", Body=b"null")
-    expect(set_status("papers", "Enabled"), (501, "NotImplemented"))
     expect(S3.get_bucket_versioning(Bucket="papers").get("Status"), None)
-
-
-def history_alone_is_invisible():
     expect(S3.put_object(Bucket="papers", Key="a", Body=b"null 2").get("VersionId"), None)
     expect(versions("papers"), [[("a", "null", True)], []])
 

@@ -41,7 +41,7 @@ use self::mishap::MISHAPS;
 use crate::ROUNDEL;
 use crate::house::{GRACE_TIME, House, TIME_MAX};
 
-const PREVIOUS_RELEASE: &str = "249249f";
+const PREVIOUS_RELEASE: &str = "583784b";
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -106,7 +106,11 @@ impl Year<'_> {
         }
         self.wait_until_well();
         self.family.has_drive.store(true, Ordering::Relaxed);
-        self.house.command("history ring:photos --keep 30d");
+        let has_trash = || {
+            self.house
+                .try_command(0, "history ring:photos | grep '30 days'")
+        };
+        poll(TIME_MAX, POLL_INTERVAL, has_trash).expect("the updated ring keeps removed files");
     }
 
     /// Before the owner has acted, a backup succeeds, unless the ring reports that it cannot.

@@ -84,6 +84,26 @@ fn short(fullness: Fullness) -> Room {
     })
 }
 
+fn trash(effect: TrashEffect) -> Room {
+    Room::Trash(LargeTrash {
+        bucket: "photos".into(),
+        bytes: 412_000_000_000,
+        effect,
+    })
+}
+
+fn change() -> Backup {
+    Backup::BucketChanged(Change {
+        bucket: "photos".into(),
+        id: Some(7),
+        file_count: 412,
+        authors: vec![],
+        site: None,
+        local_time: "Mon 2027-01-04 18:30".into(),
+        exact_time: "2027-01-04T17:30:00Z".into(),
+    })
+}
+
 fn overdue() -> Backup {
     Backup::Overdue {
         bucket: "laptop".into(),
@@ -150,7 +170,9 @@ fn storage() -> Vec<Problem> {
     let lacks = [Lack::Second(board("attic")), Lack::SecondSoon(9 << 30), Lack::Third,
         Lack::ThirdUnasked]
         .map(|lack| Room::Replicas { lack, board: shed(), purchase: purchase.clone() });
-    [all(disks), all(data), all([Fullness::Low, Fullness::Full].map(short)), all(lacks)].concat()
+    let effects = [TrashEffect::WillStopBucket, TrashEffect::StopsBucket, TrashEffect::FillsRing];
+    [all(disks), all(data), all([Fullness::Low, Fullness::Full].map(short)),
+        all(effects.map(trash)), all(lacks)].concat()
 }
 
 #[rustfmt::skip]
@@ -223,10 +245,7 @@ fn home() -> Vec<Problem> {
         failed(JobFault::Unscheduled), failed(JobFault::Damaged), failed(JobFault::Failed),
         Backup::FailedEarlier { bucket: "laptop".into(), text: "has failed. Try again.".into() },
         Backup::RepositoryBroken,
-        Backup::BucketChanged(Change {
-            bucket: "photos".into(), id: Some(7), file_count: 412, authors: vec![], site: None,
-            local_time: "Mon 2027-01-04 18:30".into(), exact_time: "2027-01-04T17:30:00Z".into(),
-        }),
+        change(),
     ];
     [all(network), all(backups)].concat()
 }
@@ -320,6 +339,8 @@ pub(super) fn combinations() -> Vec<(&'static str, Vec<Problem>)> {
         ("So has a full disk", vec![Disk::Full(board("shed")).into(), short(Fullness::Low).into()]),
         ("An unused disk comes before a purchase", vec![Disk::Unused(board("shed")).into(),
             short(Fullness::Low).into()]),
+        ("A large change is answered before its trash is emptied",
+            vec![change().into(), trash(TrashEffect::StopsBucket).into()]),
         ("A chain of causes", vec![Network::NoRouter.into(), offline(),
             short(Fullness::Full).into(), overdue().into()]),
     ]

@@ -14,7 +14,7 @@ use super::{
 use crate::client::{self, http, insist};
 use crate::executor::sleep;
 use crate::line;
-use crate::world::{Board, SECOND, add_ring, boards};
+use crate::world::{Board, SECOND, add_ring};
 
 const SITE: Board = Board { ring: 1, index: 0 };
 
@@ -77,6 +77,8 @@ pub(super) const ROWS: &[Row] = &[
     row!(room_low, needs_you, ["nearly full", "Resolved"], fill().await, enlarge()),
     row!(ring_full, needs_you, ["refuses uploads", "Resolved: The ring is full"],
         overfill().await, enlarge()),
+    row!(trash_large, needs_you, ["trash of the bucket private", "Resolved: The trash"],
+        fill_trash().await, call("purge_history", json!({"bucket": PRIVATE})).await),
     row!(disk_full, needs_you, ["is full", "Resolved"],
         set_disk(true, false).await, set_disk(false, false).await),
     row!(disk_small, needs_you, ["gives every file two replicas", "Resolved: New files"],
@@ -279,6 +281,13 @@ async fn fill() {
     upload("a", 2 << 20).await.unwrap();
 }
 
+async fn fill_trash() {
+    set_capacity(60 << 20);
+    upload("a", 4 << 20).await.unwrap();
+    upload("a", 9).await.unwrap();
+    call("set_history", json!({"bucket": PRIVATE, "now": true})).await;
+}
+
 async fn overfill() {
     fill().await;
     assert_eq!(settle().await.len(), 1);
@@ -315,10 +324,6 @@ async fn lose_blocks() {
 }
 
 async fn remove_all() {
-    call("set_history", json!({"bucket": PRIVATE, "keep_s": 864_000})).await;
-    for board in boards(0) {
-        drop(board.spawn(roundel_service::keep_histories));
-    }
     for name in ["a", "b", "c", "d"] {
         upload(name, 9).await.unwrap();
     }

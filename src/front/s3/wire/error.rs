@@ -51,7 +51,7 @@ codes! {
     500 => InternalError,
     501 => NotImplemented,
     503 => ServiceUnavailable | SlowDown,
-    507 => InsufficientStorage,
+    507 => InsufficientStorage | QuotaExceeded,
 }
 
 /// The refusal of an S3 request.

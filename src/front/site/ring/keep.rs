@@ -199,6 +199,7 @@ impl Sites<'_> {
             keep_s: u64::from(copy.keep_days) * 86_400,
             warns: false,
             is_copy: true,
+            is_default: false,
         };
         match bucket {
             Share::Bucket(it) => self.service.objects().set_history(Some(it), settings).await,

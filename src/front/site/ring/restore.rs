@@ -196,8 +196,7 @@ impl Sites<'_> {
                     .await?
             }
             None => Some(
-                "The copy had no readable settings. Switch on history and the off-site copy again."
-                    .to_owned(),
+                "The copy had no readable settings. Set up the off-site copy again.".to_owned(),
             ),
         };
         (restore.parts.iter_mut()).for_each(|part| part.is_done = true);

@@ -85,9 +85,8 @@ impl Files {
             }
             FileMessage::Ready(true) => self.on_ready(cx, from, Format::Files),
             FileMessage::ReadyForHistory(true) => self.on_ready(cx, from, Format::History),
-            FileMessage::Ready(false) | FileMessage::ReadyForHistory(false) => {
-                self.on_unready(cx, from)
-            }
+            FileMessage::Ready(false) => self.on_unready(cx, from, Format::Files),
+            FileMessage::ReadyForHistory(false) => self.on_unready(cx, from, Format::History),
             FileMessage::Raised => self.on_peer_raised(cx, from, Format::Files),
             FileMessage::RaisedForHistory => self.on_peer_raised(cx, from, Format::History),
             _ if !cx.files.is_raised || !cx.is_member(&from) => {}

@@ -1,13 +1,12 @@
-//! The raise: the one-time change of a ring to store format 3 and protocol 4, for files. The raise
-//! to format 4 and protocol 7, for their history, takes the same steps.
+//! The raise: the one-time change of a ring to store format 4 and protocol 7, for files and their
+//! history. The last release raised a ring only to format 3 and protocol 4, which lack the history.
+//! A board that joins such a ring takes its format, and the service raises it after the update.
 //!
-//! Older releases cannot read own keys, so a ring is raised only when it first needs one, and never
-//! by an update. A board is *ready* unless its image is on trial, because a rollback must still
-//! open the store.
+//! A new ring is raised when it first needs an own key. A board is *ready* unless its image is on
+//! trial, because a rollback must still open the store.
 //!
 //! 1. The board that is asked probes every member. One that is offline or not ready ends the call.
-//! 2. It raises itself: the store changes its format, and the hello lists protocol 4 but not 2 or
-//!    3.
+//! 2. It raises itself: the store changes its format, and the hello lists no earlier protocol.
 //! 3. Every board that is raised tells all members, which raise themselves. So does a board that
 //!    meets a raised member's hello. The store commits in order, and refuses own keys before its
 //!    raise, so no link has to wait.
@@ -99,8 +98,22 @@ impl Files {
         self.note_garbage(cx);
     }
 
-    /// Raises the ring for a client, and then runs `next`. With `next`, it must not be raised yet.
+    /// Raises the ring for a client that needs own keys, and then runs `next`. With `next`, it must
+    /// not be raised yet. Format 3 suffices, so such a ring needs no board that is offline.
     pub(in crate::board) fn raise_ring(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+        next: Option<Box<Call>>,
+    ) -> Result<Option<Reply>, CallError> {
+        let format = match cx.files.is_raised {
+            true => Format::Files,
+            false => Format::History,
+        };
+        self.raise_to(cx, call, format, next)
+    }
+
+    fn raise_to(
         &mut self,
         cx: &mut Context,
         call: CallId,
@@ -123,10 +136,10 @@ impl Files {
     ) -> Result<Option<Reply>, CallError> {
         let offline = Vec::from_iter(cx.offline_members().iter().map(|id| cx.name_of(id)));
         if offline.is_empty() {
-            return self.raise_ring(cx, call, Format::History, None);
+            return self.raise_to(cx, call, Format::History, None);
         }
         Err(CallError::unavailable(format!(
-            "the settings of history change only while all boards are online (offline: {}); \
+            "the settings of a trash change only while all boards are online (offline: {}); \
              reconnect them, or remove them with `roundel nodes --forget NAME`",
             offline.join(", ")
         )))
@@ -195,7 +208,7 @@ impl Files {
     }
 
     /// Handles a board that is not ready. An older release shows that with an error frame.
-    pub(in crate::board) fn on_unready(&mut self, cx: &mut Context, from: Id) {
+    pub(in crate::board) fn on_unready(&mut self, cx: &mut Context, from: Id, format: Format) {
         if self
             .raise
             .probe
@@ -204,7 +217,7 @@ impl Files {
         {
             let reason = Unavailability::RaiseNeedsUpdate(cx.name_of(&from));
             self.fail_raise(cx, reason.into());
-        } else if cx.files.is_raised {
+        } else if format.is_reached(cx) {
             cx.notify(Notice::DropLinksTo(from));
         }
     }

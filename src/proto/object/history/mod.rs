@@ -3,6 +3,7 @@
 //!
 //! | Module | Procedures |
 //! |---|---|
+//! | `default` | gives a bucket the trash that its owner has not chosen, and ends an unused one |
 //! | `write` | logs a write before its head; deletes a version by its id |
 //! | `walk` | reads the heads, the log and the trash together, name by name |
 //! | `view` | one version; listings of versions, of removed files, and as of a time |
@@ -11,7 +12,6 @@
 //! | `pass` | the upkeep: retires, expires and adds up |
 //! | `thinning` | selects the versions of a name that is written very often |
 //! | `survey` | collects the changes for the detector |
-//! | `extended` | appends the authors to released records |
 //! | `warning` | records that much of a bucket has changed, and the owner's answer |
 //! | `moves` | guesses which removed files were renamed |
 //!
@@ -20,7 +20,7 @@
 //!
 //! Age is counted, and never read from a clock: wrong dates and outages only lengthen retention.
 
-mod extended;
+mod default;
 mod moves;
 mod pass;
 mod purge;
@@ -65,9 +65,9 @@ use roundel_base::version::{Stamp, Version};
 pub struct History {
     /// The running time, and the beginning of the log.
     pub counter: Counter,
-    /// `None` if only S3 versioning has started the log.
+    /// `None` if S3 versioning has started the log of a bucket that had no trash.
     pub settings: Option<Settings>,
-    /// `None` unless an S3 client has configured it.
+    /// `None` stands for [`Versioning::Off`].
     pub versioning: Option<Versioning>,
     /// `None` before the first pass, which logs the files that are older than the log.
     pub totals: Option<Totals>,
@@ -106,6 +106,12 @@ impl History {
         self.settings.map_or(0, |it| it.keep_s)
     }
 
+    /// Returns the bytes of the removed and replaced files, without S3's numbered versions.
+    pub fn trash_bytes(&self) -> u64 {
+        let old_bytes = self.totals.map_or(0, |it| it.bytes);
+        old_bytes.saturating_sub(self.numbered().1)
+    }
+
     /// Returns the time of the oldest complete state, in milliseconds since 1970.
     pub fn oldest_ms(&self) -> u64 {
         self.horizon_ms.max(self.counter.began_ms)
@@ -133,18 +139,8 @@ impl<R: Ring> Objects<R> {
     pub async fn history(&self, bucket: &BucketName) -> Result<History, ObjectError> {
         let off = || HistoryError::Off(bucket.clone()).into();
         self.nearest::<Counter>(bucket).await?.ok_or_else(off)?;
-        let (mut records, bucket) = (BTreeMap::new(), Some(bucket));
-        for (kind, key) in [
-            (Counter::KIND, Counter::key(bucket)),
-            (Settings::KIND, Settings::key(bucket)),
-            (Versioning::KIND, Versioning::key(bucket)),
-            (Totals::KIND, Totals::key(bucket)),
-            (WriteMark::KIND, WriteMark::key(bucket)),
-            (Horizon::KIND, Horizon::key(bucket)),
-            (Dismissal::KIND, Dismissal::key(bucket)),
-            (Findings::KIND, Findings::key(bucket)),
-            (Answers::KIND, Answers::key(bucket)),
-        ] {
+        let mut records = BTreeMap::new();
+        for (kind, key) in default::record_keys(bucket) {
             let value = self.read_value(key, Consistency::Quorum).await?;
             records.extend(value.map(|value| (kind, value)));
         }
@@ -183,13 +179,12 @@ impl<R: Ring> Objects<R> {
         self.read(T::key(Some(of)), Consistency::One).await
     }
 
-    /// Returns the settings that new buckets get.
+    /// Raises the ring to format 4, and checks that every member can receive a change of settings.
     ///
     /// # Errors
-    /// As [`Objects::nearest`].
-    pub async fn default_history(&self) -> Result<Option<Settings>, ObjectError> {
-        let settings = self.read::<Settings>(Settings::key(None), Consistency::One);
-        Ok(settings.await?.filter(|it| it.keep_s > 0))
+    /// If a board is offline, runs an older release or is testing an update.
+    pub async fn raise_for_history(&self) -> Result<(), ObjectError> {
+        self.history_call(HistoryCall::Raise).await.map(drop)
     }
 
     /// Stores the settings of a bucket and starts its log, or stores those of new buckets. Raises
@@ -202,7 +197,7 @@ impl<R: Ring> Objects<R> {
         bucket: Option<&BucketName>,
         settings: Settings,
     ) -> Result<(), ObjectError> {
-        self.history_call(HistoryCall::Raise).await?;
+        self.raise_for_history().await?;
         self.write_record(bucket, &settings, Consistency::All)
             .await?;
         match bucket {
@@ -221,9 +216,9 @@ impl<R: Ring> Objects<R> {
         versioning: Versioning,
     ) -> Result<(), ObjectError> {
         if !self.role(bucket).await?.has_history {
-            return Err(HistoryError::NotRaised(bucket.clone()).into());
+            return Err(HistoryError::NotRaised.into());
         }
-        self.history_call(HistoryCall::Raise).await?;
+        self.raise_for_history().await?;
         self.write_record(Some(bucket), &versioning, Consistency::All)
             .await?;
         self.start_log(bucket, Consistency::All).await
@@ -235,25 +230,6 @@ impl<R: Ring> Objects<R> {
     /// As [`Objects::nearest`].
     pub async fn versioning(&self, bucket: &BucketName) -> Result<Versioning, ObjectError> {
         Ok(self.nearest(bucket).await?.unwrap_or_default())
-    }
-
-    /// Gives a bucket that is being created the default settings, unless it had its own before.
-    pub(super) async fn apply_default(&self, bucket: &BucketName) -> Result<(), ObjectError> {
-        let Some(default) = self.default_history().await? else {
-            return Ok(());
-        };
-        let is_new = self.nearest::<Settings>(bucket).await?.is_none();
-        if is_new {
-            self.write_record(Some(bucket), &default, Consistency::Quorum)
-                .await?;
-        }
-        self.start_log(bucket, Consistency::Quorum).await?;
-        // Without files, there is nothing for a first pass to add to the log.
-        if is_new && self.has_objects(bucket).await == Ok(false) {
-            self.write_record(Some(bucket), &Totals::default(), Consistency::Quorum)
-                .await?;
-        }
-        Ok(())
     }
 
     async fn start_log(&self, bucket: &BucketName, to: Consistency) -> Result<(), ObjectError> {

@@ -1,10 +1,11 @@
 //! Guesses which removed files were only renamed.
 //!
-//! Files are matched by content, because S3 clients rename a file by a copy and a removal.
+//! Files are matched by content, because S3 clients rename a file by a copy and a removal. Their
+//! room is matched by extent, because a second upload of equal content has blocks of its own.
 
 use std::cmp::Reverse;
 
-use crate::object::detector::HOUR_MS;
+use crate::object::detector::{HOUR_MS, hash};
 use crate::object::list::Cursor;
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::object::history::Head;
@@ -24,6 +25,20 @@ impl Fingerprint {
         Fingerprint(md5 as u64 ^ (md5 >> 64) as u64 ^ object.size().rotate_left(32))
     }
 
+    /// Identifies the blocks of an object, if it has any.
+    fn of_blocks(object: &Object) -> Option<Self> {
+        let extent = object.content.parts().first()?.extent;
+        Some(Fingerprint(hash(0, &extent.0)))
+    }
+
+    /// Identifies a file, unless it is empty, or a folder's marker.
+    fn of_file_or_marker(key: &str, object: &Object) -> Option<Self> {
+        match object.size() {
+            0 => key.ends_with('/').then(|| Fingerprint::of_marker(object)),
+            _ => Some(Fingerprint::of(object)),
+        }
+    }
+
     /// Identifies a folder's marker, which is empty, by its date. A move keeps that.
     fn of_marker(object: &Object) -> Self {
         let nanos = object.header(mtime::FIELD).and_then(mtime::parse);
@@ -37,11 +52,6 @@ impl Fingerprint {
 pub struct Moves(Vec<(Fingerprint, u64)>);
 
 impl Moves {
-    /// Returns whether an object that was removed at this time lives on under another name.
-    pub(super) fn has(&self, object: &Object, removed_ms: Option<u64>) -> bool {
-        self.has_since(Fingerprint::of(object), 0, removed_ms)
-    }
-
     /// Returns whether a file or a folder's marker was copied after its write, and then removed.
     pub(super) fn is_renamed(
         &self,
@@ -49,40 +59,59 @@ impl Moves {
         written_ms: u64,
         removed_ms: Option<u64>,
     ) -> bool {
-        let fingerprint = match key.ends_with('/') && object.size() == 0 {
-            true => Fingerprint::of_marker(object),
-            false => Fingerprint::of(object),
-        };
-        self.has_since(fingerprint, written_ms, removed_ms)
+        let copied_ms = Fingerprint::of_file_or_marker(key, object)
+            .and_then(|it| self.last_write_ms(it))
+            .filter(|it| *it >= written_ms);
+        let times = copied_ms.zip(removed_ms);
+        times.is_some_and(|(copied_ms, removed_ms)| copied_ms + HOUR_MS >= removed_ms)
     }
 
-    fn has_since(&self, fingerprint: Fingerprint, since_ms: u64, removed_ms: Option<u64>) -> bool {
+    fn last_write_ms(&self, fingerprint: Fingerprint) -> Option<u64> {
         let last = self.0[..self.0.partition_point(|it| it.0 <= fingerprint)].last();
-        let copied = last
-            .filter(|it| it.0 == fingerprint && it.1 >= since_ms)
-            .zip(removed_ms);
-        copied.is_some_and(|((_, copied_ms), removed_ms)| copied_ms + HOUR_MS >= removed_ms)
+        last.filter(|it| it.0 == fingerprint).map(|it| it.1)
+    }
+}
+
+/// The blocks of the current files that were written lately.
+pub(super) struct SharedBlocks(Moves);
+
+impl SharedBlocks {
+    /// Returns whether an old version takes no room, because a current file has its blocks.
+    pub(super) fn has(&self, object: &Object) -> bool {
+        Fingerprint::of_blocks(object).is_some_and(|it| self.0.last_write_ms(it).is_some())
     }
 }
 
 impl<R: Ring> Objects<R> {
-    /// Collects the current contents that were written after a time.
+    /// Collects the current contents with a prefix that were written after a time.
     ///
     /// # Errors
     /// As [`Objects::list`].
-    pub async fn moves(&self, bucket: &BucketName, since_ms: u64) -> Result<Moves, ObjectError> {
-        self.moves_within(bucket, "", since_ms).await
-    }
-
-    /// Like [`Objects::moves`], for the keys with a prefix.
-    ///
-    /// # Errors
-    /// As [`Objects::list`].
-    pub async fn moves_within(
+    pub async fn moves(
         &self,
         bucket: &BucketName,
         prefix: &str,
         since_ms: u64,
+    ) -> Result<Moves, ObjectError> {
+        self.recent_writes((bucket, prefix), since_ms, Fingerprint::of_file_or_marker)
+            .await
+    }
+
+    /// Collects the blocks of the current files that were written after a time.
+    pub(super) async fn shared_blocks(
+        &self,
+        bucket: &BucketName,
+        since_ms: u64,
+    ) -> Result<SharedBlocks, ObjectError> {
+        let writes = self.recent_writes((bucket, ""), since_ms, |_, it| Fingerprint::of_blocks(it));
+        writes.await.map(SharedBlocks)
+    }
+
+    async fn recent_writes(
+        &self,
+        (bucket, prefix): (&BucketName, &str),
+        since_ms: u64,
+        identify: fn(&str, &Object) -> Option<Fingerprint>,
     ) -> Result<Moves, ObjectError> {
         let (mut heads, mut moves) = (
             Cursor::new(key::OBJECTS, &format!("{bucket}/{prefix}")),
@@ -98,11 +127,7 @@ impl<R: Ring> Objects<R> {
                 if time_ms + HOUR_MS >= since_ms
                     && let Some(Head::Object(object, Some(_))) = Head::from_value(&value)
                 {
-                    if object.size() > 0 {
-                        moves.push((Fingerprint::of(&object), time_ms));
-                    } else if name.ends_with('/') {
-                        moves.push((Fingerprint::of_marker(&object), time_ms));
-                    }
+                    moves.extend(identify(&name, &object).map(|it| (it, time_ms)));
                 }
             }
         }

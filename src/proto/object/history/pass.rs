@@ -13,7 +13,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use super::History;
-use super::moves::Moves;
+use super::moves::SharedBlocks;
 use super::survey::Survey;
 use super::thinning::{Thinning, hour_of};
 use super::undo::CONCURRENT_WRITES_MAX;
@@ -24,7 +24,7 @@ use roundel_base::call::Consistency;
 use roundel_base::object::history::{
     Reason, Role, RunningTime, TRASH, Totals, Versioning, Warning, entry_key,
 };
-use roundel_base::object::{BucketName, Extent, Hold, ObjectName, key, metadata_bytes};
+use roundel_base::object::{BucketName, Extent, Hold, Object, ObjectName, key, metadata_bytes};
 use roundel_base::version::{Stamp, Version};
 
 /// Names that are read under one hold.
@@ -53,13 +53,15 @@ pub struct Tidied {
 struct Pass<'a, R> {
     objects: &'a Objects<R>,
     may_expire: bool,
-    moves: Moves,
+    shared: SharedBlocks,
     survey: Survey,
     /// The next horizon is rounded up by this much. It doubles with each, so that few are written.
     horizon_step_ms: u64,
     result: Tidied,
     writes: Pipeline<Result<(), ObjectError>>,
     has_dropped: bool,
+    /// The bytes of the current files so far.
+    file_bytes: u64,
     chunk: Chunk,
 }
 
@@ -98,7 +100,8 @@ impl Chunk {
         let hold = objects.hold(Vec::new(), None).await?;
         let (mut role, history) = (objects.role(bucket).await?, objects.history(bucket).await?);
         // One of these is written before the counter. If both are lost, so is the time to keep.
-        role.is_whole &= history.settings.is_some() || history.versioning.is_some();
+        role.is_whole &= history.settings.is_some()
+            || history.versioning.is_some_and(|it| it != Versioning::Off);
         Ok(Chunk {
             hold,
             drawn: objects.next_version().await?,
@@ -140,12 +143,13 @@ impl<R: Ring> Objects<R> {
         let mut pass = Pass {
             objects: self,
             may_expire,
-            moves: self.moves(bucket, history.oldest_ms()).await?,
+            shared: self.shared_blocks(bucket, history.oldest_ms()).await?,
             survey: Survey::new(history, now_ms),
             horizon_step_ms: 1,
             result: Tidied::default(),
             writes: Pipeline::new(),
             has_dropped: false,
+            file_bytes: 0,
             chunk,
         };
         let walked = pass.walk(bucket).await;
@@ -164,6 +168,7 @@ impl<R: Ring> Objects<R> {
             stored.findings = findings;
         }
         result.totals.warning = stored.warning();
+        result.totals.file_bytes = Some(pass.file_bytes);
         result.new_warning = stored.warning().filter(|it| Some(it.time_ms) != known_ms);
         if stored.totals != Some(result.totals) {
             self.write_record(Some(bucket), &result.totals, Consistency::Quorum)
@@ -196,6 +201,7 @@ impl<R: Ring> Pass<'_, R> {
         let (mut newer, mut decided) = (Newer::default(), Vec::new());
         let content = name.object().and_then(|it| it.content.parts().first());
         newer.extents.extend(content.map(|it| it.extent));
+        self.file_bytes = (self.file_bytes).saturating_add(name.object().map_or(0, Object::size));
         while let Some(row) = walk.next_row().await? {
             if let Some(may_thin) = self.examine(name, &row, &mut newer).await? {
                 let mut decide = |row, is_dropped| decided.push((row, is_dropped));
@@ -274,7 +280,7 @@ impl<R: Ring> Pass<'_, R> {
             }
             _ => {}
         }
-        self.keep(name, row, (ended_ms, &mut newer.extents)).await?;
+        self.keep(name, row, &mut newer.extents).await?;
         Ok((!row.is_misdated()).then_some(false))
     }
 
@@ -329,8 +335,7 @@ impl<R: Ring> Pass<'_, R> {
             } else if row.place == Place::Log {
                 self.retire(&name.name, &row, Reason::Replaced).await?;
             }
-            self.keep(name, &row, (Some(row.id.time_ms()), extents))
-                .await?;
+            self.keep(name, &row, extents).await?;
         }
         Ok(())
     }
@@ -340,7 +345,7 @@ impl<R: Ring> Pass<'_, R> {
         &mut self,
         name: &Name,
         row: &Row,
-        (ended_ms, extents): (Option<u64>, &mut Vec<Extent>),
+        extents: &mut Vec<Extent>,
     ) -> Result<(), ObjectError> {
         let now = self.chunk.history.counter.now;
         if let Place::Trash(at, reason) = row.place {
@@ -366,7 +371,7 @@ impl<R: Ring> Pass<'_, R> {
             return Ok(());
         };
         let extent = object.content.parts().first().map(|it| it.extent);
-        let is_moved = !self.chunk.is_copy() && self.moves.has(object, ended_ms);
+        let is_moved = !self.chunk.is_copy() && self.shared.has(object);
         let totals = &mut self.result.totals;
         totals.versions += 1;
         if extent.is_none_or(|it| !extents.contains(&it) && !is_moved) {

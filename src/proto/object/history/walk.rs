@@ -5,13 +5,13 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use super::extended;
 use crate::object::author::{Author, AuthorTag};
 use crate::object::detector::HOUR_MS;
 use crate::object::list::{Cursor, PAGE_ITEMS_MIN, after_all};
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::item::Value;
 use roundel_base::limit;
+use roundel_base::object::extended;
 use roundel_base::object::history::{
     Entry, Head, LOG, LogTag, Reason, RunningTime, TRASH, Trashed, VersionId,
 };

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Author, AuthorTag, History, extended};
+use super::{Author, AuthorTag, History};
 use crate::object::detector::{Burst, HOUR_MS, MINUTE_MS, Pattern};
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::call::Consistency;
 use roundel_base::item::Value;
 use roundel_base::object::history::{BucketRecord, Dismissal, Warning};
-use roundel_base::object::{BucketName, Stored};
+use roundel_base::object::{BucketName, Stored, extended};
 
 /// The changes of one hour, without temporary and empty files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,6 @@
 //! An entry is *retired* by writing it to the trash and then removing it from the log. If it may be
 //! current, the head first becomes a lookup, so no pointer can go stale.
 
-use super::extended;
 use super::walk::{Authors, Place, Row, Stream, Walk};
 use super::{HistoryError, Selector};
 use crate::object::{
@@ -18,11 +17,14 @@ use crate::object::{
 };
 use roundel_base::call::{Call, CallError, Consistency, Reply};
 use roundel_base::item::{Item, Key, Record, Value};
+use roundel_base::limit;
 use roundel_base::object::history::{
-    Counter, Entry, Head, HistoryCall, LOG, LogTag, Reason, RunningTime, TRASH, VersionId,
-    Versioning, entry_key,
+    BucketRecord, Counter, Entry, Head, HistoryCall, LOG, LogTag, Reason, RunningTime, Settings,
+    TRASH, Totals, VersionId, Versioning, entry_key,
 };
-use roundel_base::object::{Hold, Object, ObjectName, Stored, extents_of, key};
+use roundel_base::object::{
+    BucketName, Hold, Object, ObjectName, Stored, extended, extents_of, key,
+};
 use roundel_base::version::Version;
 
 impl<R: Ring> Objects<R> {
@@ -36,10 +38,7 @@ impl<R: Ring> Objects<R> {
         let mut change = Change {
             object,
             hold,
-            at: self
-                .nearest::<Counter>(name.bucket())
-                .await?
-                .map(|it| it.now),
+            at: self.counter(name.bucket()).await?.map(|it| it.now),
             versioning: Versioning::Off,
             is_undo: false,
             may_use_reserve: false,
@@ -51,6 +50,28 @@ impl<R: Ring> Objects<R> {
             }
         }
         Ok(change)
+    }
+
+    /// Returns the counter of a bucket, if it logs its writes.
+    async fn counter(&self, bucket: &BucketName) -> Result<Option<Counter>, ObjectError> {
+        let nearest = self.nearest::<Counter>(bucket).await?;
+        if nearest.is_some() || self.has_no_trash(bucket).await? {
+            return Ok(nearest);
+        }
+        // A quorum has the records of a new bucket, but the nearest replica may not have them yet.
+        let key = Counter::key(Some(bucket));
+        match Box::pin(self.read(key, Consistency::Quorum)).await {
+            Err(ObjectError::Ring(error)) if error.is_unavailable() => Ok(None),
+            read => read,
+        }
+    }
+
+    /// Returns whether the ring's format, or the owner's choice, rules out a trash.
+    async fn has_no_trash(&self, bucket: &BucketName) -> Result<bool, ObjectError> {
+        Ok(match self.nearest::<Settings>(bucket).await? {
+            Some(settings) => settings.keep_s == 0,
+            None => !self.role(bucket).await?.has_history,
+        })
     }
 
     /// Writes in a bucket with history. Returns the version and its number of replicas, or `None`
@@ -67,7 +88,12 @@ impl<R: Ring> Objects<R> {
         if *condition != Condition::None {
             return self.write_if(name, change, condition).await.map(Some);
         }
-        let exists = self.log_head(name, change.hold).await?;
+        let exists = match self.log_head(name, change.hold).await {
+            Err(error) if change.object.is_some() && self.may_skip_head(name, &error).await => {
+                false
+            }
+            exists => exists?,
+        };
         if !exists && change.object.is_none() {
             match change.versioning {
                 Versioning::Off => return Ok(None),
@@ -90,6 +116,16 @@ impl<R: Ring> Objects<R> {
         }
         let written = self.write_at(key::object(name), head, version, change.hold);
         Ok(Some((version, written.await?.min(copies))))
+    }
+
+    /// Returns whether an upload may go on although only offline boards could have its head. A pass
+    /// has logged all older files, so such a head has an entry, and replacing it loses nothing.
+    async fn may_skip_head(&self, name: &ObjectName, error: &ObjectError) -> bool {
+        let ObjectError::Ring(CallError::Unavailable { acks, absent, .. }) = error else {
+            return false;
+        };
+        acks + absent.len() >= limit::COPIES_MAX
+            && matches!(self.nearest::<Totals>(name.bucket()).await, Ok(Some(_)))
     }
 
     /// Removes the version that a move has copied. An upload that came between them stays current.

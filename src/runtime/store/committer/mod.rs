@@ -231,14 +231,14 @@ impl Committer {
         let failed = |error: OpenError| StoreError::ReadOnly(error.to_string());
         for change in &batch.changes {
             match change {
-                _ if *has_history.borrow() => break,
+                _ if has_history.load(Ordering::Relaxed) => break,
                 Change::Meta { name, .. } if *name == META_RAISED && !*is_raised.borrow() => {
                     start::raise(&self.path).map_err(failed)?;
                     is_raised.send_replace(true);
                 }
                 Change::Meta { name, .. } if *name == META_HISTORY => {
                     start::raise_for_history(&self.path).map_err(failed)?;
-                    has_history.send_replace(true);
+                    has_history.store(true, Ordering::Relaxed);
                 }
                 Change::Merge(Item { key, .. })
                     if key.is_own() && (!*is_raised.borrow() || is_history_key(key)) =>
@@ -384,7 +384,9 @@ impl Committer {
         let db = start::open(&self.path, self.keep_format)?;
         self.rolled_back = db.is_newly_damaged;
         self.shared.is_raised.send_replace(db.is_raised);
-        self.shared.has_history.send_replace(db.has_history);
+        self.shared
+            .has_history
+            .store(db.has_history, Ordering::Relaxed);
         let damaged = |source| OpenError::Damaged {
             path: self.path.clone(),
             source,

@@ -119,8 +119,8 @@ impl Histories<'_> {
         caller: Caller,
     ) -> Result<Value, Failure> {
         let (objects, time_ms) = (self.service.objects(), self.time(args, "time").await?);
-        let any = BucketName::new(crate::file::CHUNK_BUCKET).expect("the name is valid");
-        let is_raised = objects.role(&any).await?.has_history;
+        let is_raised = self.role().await?.has_history;
+        let default_keep_s = objects.default_history().await?.keep_s;
         // Read first: a pass that has ended has stored its totals.
         let requested = lock(&self.state.requested).clone();
         if is_raised {
@@ -147,7 +147,7 @@ impl Histories<'_> {
             });
         Ok(json!({
             "raised": is_raised,
-            "default_keep_s": objects.default_history().await?.map(|it| it.keep_s),
+            "default_keep_s": (default_keep_s > 0).then_some(default_keep_s),
             "buckets": rows,
             "changes": changes.collect::<Value>(),
             "time": time_ms.map(|it| self.describe_time(it)),
@@ -182,6 +182,7 @@ impl Histories<'_> {
             Versioning::Suspended => "suspended",
         };
         json!({"name": bucket.as_str(), "keep_s": history.keep_s(),
+            "chosen": history.settings.is_some_and(|it| !it.is_default),
             "warn": history.settings.is_some_and(|it| it.warns), "versioning": versioning,
             "protected": history.totals.is_some(), "oldest_ms": history.oldest_ms(),
             "versions": totals.versions, "bytes": totals.bytes, "warning": warnings.last(),
@@ -205,7 +206,7 @@ impl Histories<'_> {
         let (dismisses, is_now) = (flag(args, "dismiss")?, flag(args, "now")?);
         let old = match (&bucket, flag(args, "default")?) {
             (None, true) if keep_s.is_some() && !dismisses && !is_now => {
-                objects.default_history().await?
+                Some(objects.default_history().await?)
             }
             (Some(bucket), false) => match objects.history(bucket).await {
                 Err(ObjectError::History(HistoryError::Off(_))) if keep_s.is_some() => {
@@ -228,6 +229,7 @@ impl Histories<'_> {
             keep_s: keep_s.or(old.map(|it| it.keep_s)).unwrap_or(0),
             warns: warns.or(old.map(|it| it.warns)).unwrap_or(true),
             is_copy: old.is_some_and(|it| it.is_copy),
+            is_default: keep_s.is_none() && old.is_some_and(|it| it.is_default),
         };
         if context.dry.is_none() {
             if keep_s.is_some() || warns.is_some() {

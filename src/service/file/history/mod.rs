@@ -3,25 +3,32 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `author` | the authors in parameters and results |
+//! | `default` | gives a trash to the buckets of an updated ring |
 //! | `method` | the JSON-RPC methods, and the parameters that name a version or a time |
 //! | `problem` | the warnings for `status` and for notifications |
+//! | `room` | reports a trash that fills the ring, and stops its bucket first |
 //! | `undo` | the methods that restore and drop old versions |
 //! | `upkeep` | counts running time, and runs the passes when they are due |
 
 mod author;
+mod default;
 mod method;
 mod problem;
+mod room;
 mod undo;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use roundel_base::limit;
 use roundel_base::object::BucketName;
-use roundel_base::object::history::Warning;
+use roundel_base::object::history::{Role, Warning};
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
+use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::{History, Moves};
 
 pub(crate) use method::{list_request, parse_version};
@@ -30,10 +37,10 @@ pub use upkeep::run;
 
 use crate::Service;
 
-/// The state of history on one board. It allocates nothing without store format 4.
+/// The state of history on one board. It allocates nothing in a ring without files.
 #[derive(Default)]
 pub(super) struct HistoryState {
-    /// The store has format 4.
+    /// The upkeep runs.
     is_active: AtomicBool,
     known: Mutex<Known>,
     /// The buckets that this board has written to since it last marked them.
@@ -41,6 +48,8 @@ pub(super) struct HistoryState {
     /// The buckets for which a pass that clients have asked for has not ended, with the number of
     /// those requests.
     requested: Mutex<BTreeMap<BucketName, u64>>,
+    /// The bytes that the ring held when its lack of room last caused a pass over a bucket.
+    counted_at_bytes: Mutex<BTreeMap<BucketName, u64>>,
     /// The reasons why this board's last passes have failed.
     errors: Mutex<BTreeMap<BucketName, String>>,
     /// The texts of the warnings that passes have found, and that are not events yet.
@@ -70,9 +79,20 @@ impl<'a> Histories<'a> {
         Histories { service, state }
     }
 
-    /// Returns whether the ring keeps history.
-    pub(crate) fn is_active(&self) -> bool {
-        self.state.is_active.load(Ordering::Relaxed)
+    /// Returns whether any bucket logs its writes.
+    pub(crate) fn is_used(&self) -> bool {
+        !lock(&self.state.known).histories.is_empty()
+    }
+
+    /// Returns this board's role, apart from the member that depends on the bucket.
+    async fn role(&self) -> Result<Role, ObjectError> {
+        let any = BucketName::new(super::CHUNK_BUCKET).expect("the name is valid");
+        self.service.objects().role(&any).await
+    }
+
+    /// Returns the freeing delay, which is the interval of the upkeep.
+    async fn delay(&self) -> Duration {
+        (self.role().await).map_or(limit::TOMBSTONE_AGE, |role| role.delay)
     }
 
     /// Records that a client has written or removed a file.

@@ -81,8 +81,9 @@ impl Histories<'_> {
         warnings.into_iter().next().map(Warning::from)
     }
 
-    /// Adds the warnings of all buckets.
+    /// Adds the warnings of all buckets, and the problems of their room.
     pub(crate) fn add_problems(&self, report: &mut Report) {
+        self.add_room_problems(report);
         let known = lock(&self.state.known);
         report
             .undecided

@@ -16,6 +16,7 @@ use super::Histories;
 use super::author::chosen_authors;
 use crate::Failure;
 use crate::context::CallContext;
+use crate::file::FileError;
 use crate::method::Args;
 use crate::program::flag;
 
@@ -27,9 +28,7 @@ impl Histories<'_> {
         context: &CallContext,
     ) -> Result<Value, Failure> {
         let (service, objects) = (self.service, self.service.objects_for(context));
-        service
-            .check_writable(bucket)
-            .map_err(|error| Failure::params(error.to_string()))?;
+        self.check_undoable(bucket)?;
         let (history, time) = (
             objects.history(bucket).await?,
             self.as_of(bucket, args, context.caller).await?,
@@ -109,11 +108,7 @@ impl Histories<'_> {
             return Ok(moves);
         }
         let (objects, prefix) = (self.service.objects(), format!("{path}{slash}"));
-        let moves = Arc::new(
-            objects
-                .moves_within(bucket, &prefix, history.oldest_ms())
-                .await?,
-        );
+        let moves = Arc::new(objects.moves(bucket, &prefix, history.oldest_ms()).await?);
         *lock(&self.state.moves) = Some((folder, moves.clone()));
         Ok(moves)
     }
@@ -135,6 +130,12 @@ impl Histories<'_> {
             ))),
             _ => Ok(()),
         }
+    }
+
+    /// An undo keeps each content under its name, so it may write the bucket of chunks too.
+    fn check_undoable(&self, bucket: &BucketName) -> Result<(), Failure> {
+        let refusal = self.service.copied_site(bucket).map(FileError::Copied);
+        refusal.map_or(Ok(()), |it| Err(Failure::params(it.to_string())))
     }
 
     pub(super) async fn purge(

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use roundel_base::limit;
 use roundel_base::object::BucketName;
 use roundel_base::object::history::{Role, WriteMark};
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
+use roundel_base::version::Stamp;
 use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::{History, Stopwatch};
 
@@ -51,36 +51,40 @@ impl Upkeep {
     }
 }
 
-/// Runs the upkeep for as long as the board does. It is started once the store has format 4.
+/// Runs the upkeep for as long as the board does. It is started once the ring is raised.
 pub async fn run(service: Service) {
-    let (histories, objects) = (service.histories(), service.objects());
-    let (state, mut all) = (histories.state, BTreeMap::<BucketName, Upkeep>::new());
-    state.is_active.store(true, Ordering::Relaxed);
-    let any = BucketName::new(crate::file::CHUNK_BUCKET).expect("the name is valid");
-    loop {
-        let role = objects.role(&any).await;
-        let pause = role.map_or(limit::TOMBSTONE_AGE, |role| role.delay);
-        race(state.wake.notified(), service.sleep(pause)).await;
-        if histories.read().await.is_ok() {
-            histories.mark_written().await;
-            let known = lock(&state.known).histories.clone();
-            lock(&state.requested).retain(|bucket, _| known.contains_key(bucket));
-            for (bucket, history) in known {
-                let upkeep = all.entry(bucket.clone()).or_default();
-                if let Err(error) = histories.keep_up(&bucket, &history, upkeep).await {
-                    lock(&state.errors).insert(bucket.clone(), error.to_string());
-                    lock(&state.requested).remove(&bucket);
-                }
-            }
-        }
-        let events = std::mem::take(&mut *lock(&state.events));
-        for text in events {
-            service.raise_text_event("history", &text).await;
-        }
-    }
+    let histories = service.histories();
+    histories.state.is_active.store(true, Ordering::Relaxed);
+    tokio::join!(biased; histories.keep_up_all(), histories.apply_defaults());
 }
 
 impl Histories<'_> {
+    async fn keep_up_all(&self) {
+        let (state, mut all) = (self.state, BTreeMap::<BucketName, Upkeep>::new());
+        loop {
+            let pause = self.delay().await;
+            race(state.wake.notified(), self.service.sleep(pause)).await;
+            if self.read().await.is_ok() {
+                self.mark_written().await;
+                let known = lock(&state.known).histories.clone();
+                lock(&state.requested).retain(|bucket, _| known.contains_key(bucket));
+                lock(&state.counted_at_bytes).retain(|bucket, _| known.contains_key(bucket));
+                all.retain(|bucket, _| known.contains_key(bucket));
+                for (bucket, history) in known {
+                    let upkeep = all.entry(bucket.clone()).or_default();
+                    if let Err(error) = self.keep_up(&bucket, &history, upkeep).await {
+                        lock(&state.errors).insert(bucket.clone(), error.to_string());
+                        lock(&state.requested).remove(&bucket);
+                    }
+                }
+            }
+            let events = std::mem::take(&mut *lock(&state.events));
+            for text in events {
+                self.service.raise_text_event("history", &text).await;
+            }
+        }
+    }
+
     /// Tells the boards that run the passes which buckets this board has written to.
     async fn mark_written(&self) {
         let (mut written, objects) = (
@@ -126,9 +130,14 @@ impl Histories<'_> {
         }
         let tidied = Box::pin(objects.tidy(bucket, !is_copy)).await;
         upkeep.not_before = now() + now().since(began) * PAUSE_FACTOR;
-        tidied?
+        let tidied = tidied?;
+        tidied
             .new_warning
             .inspect(|it| self.note_warning(bucket, it));
+        // A bucket that is being created has its history first, but not two passes.
+        if upkeep.last.is_some() && tidied.newest == Stamp(0) {
+            Box::pin(objects.end_history(bucket)).await?;
+        }
         let _ = self.read().await;
         lock(&self.state.errors).remove(bucket);
         // A request that came during the pass needs another.

@@ -14,10 +14,13 @@ pub(in crate::health) const LOW_KEY: &str = "history";
 pub(in crate::health) const FULL_KEY: &str = "ring full";
 pub(in crate::health) const SECOND_KEY: &str = "second replica";
 pub(in crate::health) const THIRD_KEY: &str = "third replica";
+/// The prefix of the keys about a bucket's trash.
+pub(crate) const TRASH_KEY: &str = "trash ";
 
 #[derive(Clone, Debug)]
 pub enum Room {
     Short(Shortage),
+    Trash(LargeTrash),
     /// New files lack a replica, or soon will, until `board` gets a disk. `purchase` is the
     /// sentence that says which.
     Replicas {
@@ -61,7 +64,24 @@ pub enum Fullness {
     Full,
 }
 
-/// The old versions that buckets with history keep.
+/// The trash of a bucket takes much of a ring that has little room.
+#[derive(Clone, Debug)]
+pub struct LargeTrash {
+    pub bucket: String,
+    pub bytes: u64,
+    pub effect: TrashEffect,
+}
+
+/// The uploads that a trash stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrashEffect {
+    WillStopBucket,
+    StopsBucket,
+    /// The owner has chosen it, so it may take all the room.
+    FillsRing,
+}
+
+/// The old versions that the buckets keep.
 #[derive(Clone, Copy, Debug)]
 pub enum Trash {
     Ordinary,
@@ -90,6 +110,7 @@ impl Room {
     pub(super) fn describe(&self, reader: Reader<'_>) -> Alert {
         let (alert, purchase) = match self {
             Room::Short(it) => (it.describe(), &it.purchase),
+            Room::Trash(it) => return it.describe(),
             Room::Replicas {
                 lack,
                 board,
@@ -128,13 +149,13 @@ impl Shortage {
             ),
             Some(bytes) => Wording::new(
                 headline,
-                "Remove files or old backups, or use larger disks.",
+                "Remove files or old backups and empty their trash, or use larger disks.",
                 sentences([
                     format!("Only {} MB are left for files.", bytes / 1_000_000),
                     self.purchase.clone().unwrap_or_default(),
                     self.trash
                         .map_or(String::new(), |it| format!("{}.", it.advice())),
-                    "The room of removed files comes back about 20 minutes later.".to_owned(),
+                    "Room comes back about 20 minutes after a trash is emptied.".to_owned(),
                     kept,
                 ]),
             ),
@@ -144,6 +165,38 @@ impl Shortage {
             _ => Alert::new("ring_full", K::RingFull, FULL_KEY, wording),
         };
         alert.with(Action::MakeRoom)
+    }
+}
+
+impl LargeTrash {
+    fn describe(&self) -> Alert {
+        const OTHERS: &str = "Other buckets can use the room that is left.";
+        let (code, effect, others) = match self.effect {
+            TrashEffect::WillStopBucket => ("trash_large", "will soon stop its uploads", OTHERS),
+            TrashEffect::StopsBucket => ("trash_full", "has stopped its uploads", OTHERS),
+            TrashEffect::FillsRing => ("trash_fills_ring", "the ring is nearly full", ""),
+        };
+        let (bucket, size) = (&self.bucket, amount(self.bytes));
+        let wording = Wording::new(
+            format!("The trash of the bucket {bucket} takes {size}, and {effect}"),
+            "If you do not need its removed files, empty that trash, or keep none there.",
+            sentences([
+                others,
+                &format!(
+                    "`roundel history ring:{bucket} --purge` empties it for good. With `--keep 0` \
+                     instead, the bucket keeps no trash, which suits a recorder. To keep the \
+                     files, use larger disks."
+                ),
+            ]),
+        );
+        Alert::new(
+            code,
+            K::TrashLarge,
+            format!("{TRASH_KEY}{bucket} {code}"),
+            wording,
+        )
+        .about(Subject::Bucket(bucket.clone()))
+        .with(Action::LimitTrash)
     }
 }
 

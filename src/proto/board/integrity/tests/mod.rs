@@ -41,6 +41,7 @@ fn formed_with(boards: usize, first: usize, older: Option<usize>) -> World {
     (world.grace_time, world.tombstone_age) = (GRACE_TIME, SECOND * 10);
     if let Some(older) = older {
         world.nodes[older].lacks_reports = true;
+        world.use_format_3(&Vec::from_iter(0..boards));
     }
     world.start_all();
     world.converge(&Vec::from_iter(0..boards), SECOND * 10);

@@ -61,9 +61,12 @@ impl Home {
             keep_s: 86_400,
             warns: false,
             is_copy: false,
+            is_default: false,
         };
         home.run(0, async move |it| {
-            it.create_bucket(&bucket(), 0).await.unwrap();
+            it.create_bucket_with(&bucket(), 0, has_history)
+                .await
+                .unwrap();
             if has_history {
                 it.set_history(Some(&bucket()), settings).await.unwrap();
             }

@@ -4,20 +4,21 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use roundel_base::item::Value;
-use roundel_base::object::Stored;
+use crate::item::Value;
+use crate::object::Stored;
 
 #[derive(Serialize, Deserialize)]
 struct Extended<T, X>(T, X);
 
 impl<T: Stored, X: Serialize + DeserializeOwned> Stored for Extended<T, X> {}
 
-pub(super) fn encode<T: Stored, X: Serialize + DeserializeOwned>(record: T, more: X) -> Value {
+/// Encodes a record, followed by its further members.
+pub fn encode<T: Stored, X: Serialize + DeserializeOwned>(record: T, more: X) -> Value {
     Extended(record, more).to_value()
 }
 
 /// Returns a record and its further members, or their default if it has none.
-pub(super) fn decode<T, X>(value: &Value) -> Option<(T, X)>
+pub fn decode<T, X>(value: &Value) -> Option<(T, X)>
 where
     T: Stored,
     X: Serialize + DeserializeOwned + Default,
