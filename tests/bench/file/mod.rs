@@ -81,6 +81,14 @@ impl Cluster {
         Cluster::with_bucket(Servers::Roundel(ring), addresses, credentials)
     }
 
+    /// Like [`Cluster::of_ring`], with a bucket that logs no writes.
+    pub fn without_trash(mut ring: Ring) -> Result<Self, Fault> {
+        ring.settle()?;
+        let none = json!({"default": true, "keep_s": 0});
+        call_method(ring.addresses[0], "set_history", &none)?;
+        Cluster::of_ring(ring)
+    }
+
     fn with_bucket(
         servers: Servers,
         addresses: Vec<SocketAddr>,

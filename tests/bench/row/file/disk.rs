@@ -20,7 +20,8 @@ use crate::file::{
 };
 use crate::goal::Goal;
 use crate::lan::{Storage, catch_panic, form_ring, keyed_lab};
-use crate::process::{usage, usage_of_all};
+use crate::ours::Ring;
+use crate::process::{free_ports, usage, usage_of_all};
 use crate::row::{Context, Row, rotated};
 
 const WRITES: u32 = 37;
@@ -103,7 +104,9 @@ fn write_plain_files(directory: &Path, bytes: u64) -> Result<f64, Fault> {
 fn run_room(context: &Context) -> Result<Vec<Figure>, Fault> {
     let (mut figures, bytes) = (Figures::default(), context.files.object_mb * MB);
     let age = Duration::from_secs(context.files.tombstone_age_s);
-    let cluster = Cluster::start(context, ROUNDEL)?;
+    let settings = format!("tombstone_age_s = {}\n", age.as_secs());
+    let ring = Ring::start_program(context, &context.binary, &free_ports::<3>()?, &settings)?;
+    let cluster = Cluster::without_trash(ring)?;
     let used = || cluster.disk_bytes().iter().sum::<u64>() as f64;
     let empty = used();
     store(&cluster, bytes)?;

@@ -123,15 +123,11 @@ fn run_rates(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for rep in context.repetitions() {
         for (system, program) in rotated(&programs, rep) {
-            let cluster = &Cluster::of_ring(Ring::start_program(
-                context,
-                program,
-                &free_ports::<3>()?,
-                "",
-            )?)?;
-            if *system == ROUNDEL {
-                pass(cluster)?;
-            }
+            let ring = Ring::start_program(context, program, &free_ports::<3>()?, "")?;
+            let cluster = &match *system {
+                ROUNDEL => Cluster::of_ring(ring)?,
+                _ => Cluster::without_trash(ring)?,
+            };
             let (name, in_time) = (
                 |it| format!("old-{}", it % NAMES),
                 |_, time| time < context.time,
@@ -215,7 +211,8 @@ fn run_attack(context: &Context) -> Result<Vec<Figure>, Fault> {
 
 /// The first pass logs every file. A later one only reads.
 fn run_pass(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let (cluster, mut figures) = (Cluster::start(context, ROUNDEL)?, Figures::default());
+    let ring = Ring::start(context, &free_ports::<3>()?)?;
+    let (cluster, mut figures) = (Cluster::without_trash(ring)?, Figures::default());
     put_small(&cluster, "file-", S3Client::put, |it| {
         it < context.files.small_objects
     })?;

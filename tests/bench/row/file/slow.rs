@@ -182,8 +182,6 @@ fn copy_photos(turn: &mut Turn<'_>) -> Result<(), Fault> {
         Cluster::start_on(context, ROUNDEL, turn.disks)?,
         context.temp_dir("photo-")?,
     );
-    let history = json!({"bucket": BUCKET, "keep_s": 86_400});
-    call_method(cluster.addresses[0], "set_history", &history)?;
     let path = source.path().join("photo").display().to_string();
     let mut file = fs::File::create(&path)?;
     fill("photo", mb / count * MB, |piece| Ok(file.write_all(piece)?))?;

@@ -91,7 +91,7 @@ fn measure(
 ) -> Result<(), Fault> {
     let (ports, settings) = (free_ports::<2>()?, "tombstone_age_s = 30\n");
     let ring = Ring::start_program(context, &context.binary, &ports, settings)?;
-    let mut cluster = Cluster::of_ring(ring)?;
+    let mut cluster = Cluster::without_trash(ring)?;
     cluster.client(0)?.put("real", MB / 2)?;
     let ring = cluster.ring()?;
     ring.processes.clear();
