@@ -36,7 +36,7 @@ fn expect(board: &Daemon, args: &[&str], code: i32, text: &str) {
     );
 }
 
-fn put(board: &Daemon, bucket: &str, key: &str, text: &str) {
+pub fn put(board: &Daemon, bucket: &str, key: &str, text: &str) {
     let params = json!({"bucket": bucket, "key": key, "text": text});
     board.call("put_object", params).unwrap();
 }

@@ -32,6 +32,7 @@ mod log;
 mod merge;
 mod object;
 mod owner;
+mod path;
 mod peer;
 mod privilege;
 mod process;

@@ -6,6 +6,7 @@ use roundel_base::object::{BucketName, ObjectName};
 use roundel_proto::object::folder::{Resource, parent_of};
 use roundel_proto::object::{ObjectError, Objects};
 use roundel_service::Service;
+use roundel_service::file::path::{Resolver, unless_offline};
 use roundel_service::file::{Fallback, FileError, ServiceRing};
 use roundel_service::http::file::Rejection;
 use roundel_service::stream::{StreamAnswer, StreamRequest};
@@ -30,19 +31,6 @@ pub(super) fn text(status: u16, text: &str) -> StreamAnswer {
 
 pub(super) fn xml(status: u16, document: String) -> StreamAnswer {
     StreamAnswer::new(status, "application/xml; charset=utf-8", document)
-}
-
-/// Returns the result of a check, or `default` if too few boards are online for it. Uploads then
-/// continue, as they do through S3.
-pub(super) fn unless_offline<T>(
-    result: Result<T, ObjectError>,
-    default: T,
-) -> Result<T, ObjectError> {
-    match result {
-        Err(ObjectError::ListIncomplete) => Ok(default),
-        Err(ObjectError::Ring(error)) if error.is_unavailable() => Ok(default),
-        result => result,
-    }
 }
 
 impl From<Malformed> for Rejection {
@@ -126,6 +114,16 @@ impl DavCall {
             return refused(403, TOP);
         }
         Ok(ObjectName::new(self.bucket(place, needed)?, &place.key)?)
+    }
+
+    /// Returns a place with each of its existing parts spelled as it is stored.
+    pub(super) async fn stored_spelling(&self, place: Place) -> Result<Place, ObjectError> {
+        let Some(Ok(name)) = (!place.key.is_ascii()).then(|| self.name(&place, Scope::Read)) else {
+            return Ok(place);
+        };
+        let mut resolver = Resolver::new(&self.objects, name.bucket());
+        let key = unless_offline(resolver.spelling(name.key()).await, place.key)?;
+        Ok(Place { key, ..place })
     }
 
     /// Finds a file or a folder, which must exist.

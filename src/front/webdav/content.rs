@@ -5,6 +5,7 @@ use roundel_base::mtime;
 use roundel_base::object::{BucketName, Object, ObjectName};
 use roundel_proto::object::folder::{Resource, marker_of};
 use roundel_proto::object::{Attributes, Condition};
+use roundel_service::file::path::unless_offline;
 use roundel_service::file::{
     FileError, UploadPlan, Uploaded, compared_ms, has_condition, write_condition,
 };
@@ -12,7 +13,7 @@ use roundel_service::http::file::{FILE_BYTES_MAX, Rejection, expected_md5};
 use roundel_service::stream::StreamAnswer;
 use roundel_wire::conditional::format_date;
 
-use super::call::{DavCall, MISSING, Outcome, refused, unless_offline};
+use super::call::{DavCall, MISSING, Outcome, refused};
 use super::lock::Write;
 use super::property::STORED;
 

@@ -7,7 +7,6 @@
 //! | [`wire`] | the wire format |
 //! | `call` | the state of one request, its rights, and its body |
 //! | `login`, `digest` | Basic and Digest authentication |
-//! | `spelling` | finds a name in its other Unicode form |
 //! | `content` | GET, PUT and MKCOL |
 //! | `tree` | COPY, MOVE and DELETE |
 //! | `find`, `patch`, `property` | PROPFIND and a folder's index; PROPPATCH; the properties |
@@ -23,7 +22,6 @@ mod lock;
 mod login;
 mod patch;
 mod property;
-mod spelling;
 mod tree;
 pub mod wire;
 

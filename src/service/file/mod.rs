@@ -13,6 +13,7 @@
 //! | `download` | answers GET and HEAD |
 //! | `archive`, `zip` | a folder as a ZIP archive; the records of that format |
 //! | `history` | the trash and versions: their methods, warnings and upkeep |
+//! | `path` | the stored spelling of a path, and whether it is a file or a folder |
 //! | `total` | the size and age of a folder |
 //! | `media_type`, `dlna` | the content type of a file; what televisions need |
 //! | `damage` | remembers files whose blocks are lost |
@@ -30,6 +31,7 @@ mod error;
 mod history;
 pub mod media_type;
 mod method;
+pub mod path;
 mod slot;
 mod survivor;
 mod total;

@@ -125,6 +125,24 @@ pub(super) const METHODS: &[Method] = &[
         "{files, bytes, written_ms, next}",
         "Adds up at most 5,000 files, and finds the newest. It needs the rights of list_objects.",
     ),
+    Method {
+        name: "resolve_paths",
+        aliases: &[],
+        reads: true,
+        scope: Scope::Read,
+        takes: Takes::Params(&[
+            BUCKET,
+            Param::required("paths", "a list of at most 250 keys, best in order"),
+            Param::optional(
+                "trash",
+                "true: also find removed files; needs the scope write",
+            ),
+        ]),
+        result: "{paths: [{key, kind, below_file}], checked}",
+        doc: "Finds the stored spelling of paths, and whether each is a file or a folder. It needs \
+              the rights of list_objects.",
+        run: Run::BY_NAME,
+    },
     method(
         "get_object",
         Scope::Read,

@@ -25,6 +25,7 @@ pub(super) const ADDED: &[&str] = &[
     "remove_notification",
     "expect_writes",
     "sum_objects",
+    "resolve_paths",
     "end_shares",
     "set_proxy_trust",
     "drop_uploads",

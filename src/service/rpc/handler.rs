@@ -5,6 +5,7 @@ use roundel_script::BoxFuture;
 use crate::Service;
 use crate::context::CallContext;
 use crate::erasure::Erasure;
+use crate::file::path::resolve_paths;
 use crate::method::{Args, Method, Outcome};
 
 /// Starts a method, if the core or a front end implements it.
@@ -47,6 +48,7 @@ pub(super) fn start<'a>(
         "retire_backup" => Some(Box::pin(service.backups().retire(args, context))),
         "confirm_sheet" => Some(Box::pin(service.backups().confirm_sheet(args, context))),
         "keep_credential" => Some(Box::pin(service.secrets().keep(args, context))),
+        "resolve_paths" => Some(Box::pin(resolve_paths(service, args, context.caller))),
         "set_proxy_trust" => Some(Box::pin(service.set_proxy_trust(args))),
         _ => service
             .front_ends()

@@ -27,6 +27,9 @@ k--- GET /kv/?prefix=a/
 ---- GET /files/backup?zip
 --br RPC sum_objects "params":["own"]
 ---- RPC sum_objects "params":["backup"]
+--br RPC resolve_paths "params":["own",["1"]]
+---- RPC resolve_paths "params":["backup",["1"]]
+--b- RPC resolve_paths "params":["own",["1"],true]
 ---- DELETE /files/backup/1
 ---- DELETE /cas/chunks/0000000000000000000000000000000000000000000000000000000000000000
 ---- GET /metrics

@@ -74,7 +74,8 @@ const NEEDS: [(Scope, &str); 3] = [
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
          get_erasure get_published \
-         get_machine get_data_state get_health get_failover sum_objects get_former_nodes",
+         get_machine get_data_state get_health get_failover sum_objects get_former_nodes \
+         resolve_paths",
     ),
     (
         Scope::Write,

@@ -1,0 +1,242 @@
+//! The rule by which the drive, the web page and the command line find a path in a bucket.
+//!
+//! Macs send `ö` as two characters (NFD), and most other systems as one (NFC). Each part of a path
+//! is therefore tried as it was typed, and then in both forms. A part that does not exist stays as
+//! it was typed, and stored names never change. S3 and `/files` do not use this rule.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use serde_json::value::to_raw_value;
+use unicode_normalization::UnicodeNormalization;
+
+use roundel_base::access::Caller;
+use roundel_base::object::{BucketName, KEY_BYTES_MAX, ObjectName};
+use roundel_proto::object::history::View;
+use roundel_proto::object::{ListRequest, Listing, ObjectError, Objects};
+
+use super::ServiceRing;
+use crate::method::{Args, Outcome};
+use crate::program::flag;
+use crate::{Failure, Service};
+
+/// The paths in one call of `resolve_paths`.
+pub const PATHS_MAX: usize = 250;
+/// So many names of a folder are looked up one by one, before the folder is listed.
+const LOOKUPS_BEFORE_LISTING: usize = 4;
+/// The entries of a listed page. One page covers a call whose paths are neighbours.
+const PAGE_ENTRIES: usize = 2 * PATHS_MAX;
+/// The pages that are listed of one folder. Names on other pages are looked up one by one.
+const PAGES_MAX: usize = 4;
+
+/// What has a name. A folder hides a file of the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PathKind {
+    File,
+    Folder,
+}
+
+/// A path as the bucket has it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Resolved {
+    /// The path, with each existing part spelled as it is stored.
+    pub key: String,
+    /// `None` if nothing has this key.
+    pub kind: Option<PathKind>,
+    /// The key of a file that is where the path needs a folder.
+    pub below_file: Option<String>,
+}
+
+/// Finds paths in one bucket. It remembers what it has read, so it serves only one request.
+pub struct Resolver<'a> {
+    objects: &'a Objects<ServiceRing>,
+    bucket: &'a BucketName,
+    /// Whether removed files and folders count too.
+    includes_trash: bool,
+    /// By the prefix of their keys.
+    folders: BTreeMap<String, Folder>,
+}
+
+/// What has been read of a folder.
+#[derive(Default)]
+struct Folder {
+    lookups: BTreeMap<String, Option<PathKind>>,
+    /// Pages of keys, each with the key after which it begins.
+    pages: Vec<(Option<String>, Listing<String>)>,
+}
+
+impl<'a> Resolver<'a> {
+    /// Creates a resolver. It checks no rights.
+    pub fn new(objects: &'a Objects<ServiceRing>, bucket: &'a BucketName) -> Self {
+        Resolver {
+            objects,
+            bucket,
+            includes_trash: false,
+            folders: BTreeMap::new(),
+        }
+    }
+
+    /// Returns a path with each of its existing parts spelled as it is stored.
+    ///
+    /// # Errors
+    /// As [`Objects::list`].
+    pub async fn spelling(&mut self, path: &str) -> Result<String, ObjectError> {
+        if path.is_ascii() || self.kind(path).await?.is_some() {
+            return Ok(path.to_owned());
+        }
+        Ok(self.resolve(path).await?.key)
+    }
+
+    async fn resolve(&mut self, path: &str) -> Result<Resolved, ObjectError> {
+        let (mut key, mut kind) = (String::new(), Some(PathKind::Folder));
+        let mut below_file = None;
+        for (index, part) in path.split('/').enumerate() {
+            if kind == Some(PathKind::File) {
+                (below_file, kind) = (Some(key.clone()), None);
+            }
+            key.extend((index > 0).then_some('/'));
+            let mut stored = part.to_owned();
+            if kind.is_some() && !part.is_empty() {
+                for form in [part.to_owned(), part.nfc().collect(), part.nfd().collect()] {
+                    kind = self.kind(&format!("{key}{form}")).await?;
+                    if kind.is_some() {
+                        stored = form;
+                        break;
+                    }
+                }
+            }
+            key += &stored;
+        }
+        Ok(Resolved {
+            key,
+            kind,
+            below_file,
+        })
+    }
+
+    /// Returns what has exactly this key.
+    async fn kind(&mut self, key: &str) -> Result<Option<PathKind>, ObjectError> {
+        let current = self.current_kind(key).await?;
+        if current.is_some() || !self.includes_trash {
+            return Ok(current);
+        }
+        // In the log, a NUL separates a key from its versions.
+        for (separator, kind) in [('/', PathKind::Folder), ('\0', PathKind::File)] {
+            let request = ListRequest {
+                prefix: format!("{key}{separator}"),
+                ..ListRequest::first(1)
+            };
+            let page = self.objects.list_history(self.bucket, &request, View::All);
+            if !page.await?.entries.is_empty() {
+                return Ok(Some(kind));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn current_kind(&mut self, key: &str) -> Result<Option<PathKind>, ObjectError> {
+        let Ok(name) = ObjectName::new(self.bucket.clone(), key) else {
+            return Ok(None);
+        };
+        let prefix = &key[..key.rfind('/').map_or(0, |slash| slash + 1)];
+        let folder = self.folders.entry(prefix.to_owned()).or_default();
+        if let Some(kind) = folder.known(key) {
+            return Ok(kind);
+        }
+        let kind = self.objects.resource(&name).await?;
+        let kind = kind.map(|resource| match resource.is_folder() {
+            true => PathKind::Folder,
+            false => PathKind::File,
+        });
+        folder.lookups.insert(key.to_owned(), kind);
+        if folder.lookups.len() >= LOOKUPS_BEFORE_LISTING && folder.pages.len() < PAGES_MAX {
+            // The first page is all of a small folder. In a large one, the next names follow this.
+            let request = ListRequest {
+                prefix: prefix.to_owned(),
+                delimiter: "/".to_owned(),
+                after: (!folder.pages.is_empty()).then(|| key.to_owned()),
+                limit: PAGE_ENTRIES,
+            };
+            let page = (self.objects).list_with(self.bucket, &request, |key, _| key.to_owned());
+            let page = page.await?;
+            folder.pages.push((request.after, page));
+        }
+        Ok(kind)
+    }
+}
+
+impl Folder {
+    /// Returns what has a key, if that has been read.
+    fn known(&self, key: &str) -> Option<Option<PathKind>> {
+        let (file, folder) = (key.to_owned(), format!("{key}/"));
+        let covering = self.pages.iter().find(|(after, page)| {
+            after.as_ref().is_none_or(|after| *after < file)
+                && page.next.as_ref().is_none_or(|last| folder <= *last)
+        });
+        let Some((_, page)) = covering else {
+            return self.lookups.get(key).copied();
+        };
+        Some(match page.folders.binary_search(&folder) {
+            Ok(_) => Some(PathKind::Folder),
+            Err(_) => page
+                .entries
+                .binary_search(&file)
+                .ok()
+                .map(|_| PathKind::File),
+        })
+    }
+}
+
+/// Returns the result of a check, or `default` if too few boards are online for it. Uploads then
+/// continue, as they do through S3.
+///
+/// # Errors
+/// Any other error of the check.
+pub fn unless_offline<T>(result: Result<T, ObjectError>, default: T) -> Result<T, ObjectError> {
+    match result {
+        Err(ObjectError::ListIncomplete) => Ok(default),
+        Err(ObjectError::Ring(error)) if error.is_unavailable() => Ok(default),
+        result => result,
+    }
+}
+
+/// Implements `resolve_paths`.
+pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Caller) -> Outcome {
+    let bucket = args.bucket_required("bucket")?;
+    service.may_read_bucket(caller, &bucket)?;
+    let paths = args.raw("paths").map(|it| serde_json::from_str(it.text()));
+    let paths = paths.and_then(Result::ok).filter(|paths: &Vec<String>| {
+        paths.len() <= PATHS_MAX && paths.iter().all(|path| path.len() <= KEY_BYTES_MAX)
+    });
+    let paths = paths.ok_or_else(|| {
+        Failure::params(format!(
+            "parameter 'paths' must be a list of at most {PATHS_MAX} keys of at most \
+             {KEY_BYTES_MAX} bytes; send more keys in several calls"
+        ))
+    })?;
+    let objects = service.objects();
+    let mut resolver = Resolver::new(&objects, &bucket);
+    resolver.includes_trash = flag(args, "trash")?;
+    if resolver.includes_trash {
+        service.histories().check_reader(caller, &bucket)?;
+    }
+    let resolved = async {
+        let mut rows = Vec::new();
+        for path in &paths {
+            rows.push(resolver.resolve(path).await?);
+        }
+        Ok(Some(rows))
+    };
+    let rows = unless_offline(resolved.await, None)?;
+    let is_checked = rows.is_some();
+    let as_typed = paths.into_iter().map(|key| Resolved {
+        key,
+        kind: None,
+        below_file: None,
+    });
+    let rows = rows.unwrap_or_else(|| as_typed.collect());
+    let result = json!({"paths": rows, "checked": is_checked});
+    Ok(to_raw_value(&result).expect("a JSON value can be serialised"))
+}
