@@ -27,6 +27,8 @@ fn incomplete_or_empty_export_preserves_previous_backup() {
         assert_eq!(code(&export(0, false)), 0);
         assert_eq!((lines("b"), lines("b.previous")), (0, 9));
     }
+    assert_eq!((code(&export(1, false)), code(&export(0, false))), (0, 0));
+    assert_eq!((lines("b.previous"), lines("b.previous.2")), (9, 1));
     for name in ["b.incomplete", "b.previous"] {
         let mode = dir.path().join(name).metadata().unwrap().permissions();
         assert_eq!(mode.mode() & 0o777, 0o600);

@@ -64,7 +64,12 @@ impl PendingExport {
         // Keep the previous file. Otherwise a nightly export of a board with a new SD card would
         // wipe the only backup.
         if items == 0 && has_items(destination) {
-            let previous = suffixed(destination, "previous");
+            // An earlier file of that name may be the only complete one.
+            let (mut previous, mut number) = (suffixed(destination, "previous"), 1);
+            while previous.exists() {
+                number += 1;
+                previous = suffixed(destination, &format!("previous.{number}"));
+            }
             private::restrict(File::open(destination)?);
             fs::rename(destination, &previous)?;
             outcome = SaveOutcome::KeptPrevious(previous);
