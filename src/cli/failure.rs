@@ -91,6 +91,13 @@ impl Failure {
         self.kind
     }
 
+    /// Returns whether the board has answered with this error code.
+    pub(crate) fn has_code(&self, code: roundel_wire::jsonrpc::Code) -> bool {
+        self.answer
+            .as_ref()
+            .is_some_and(|it| it["code"] == code.number())
+    }
+
     /// Returns whether a retry may succeed without the user's help.
     pub(crate) fn is_transient(&self) -> bool {
         self.is_transient || self.kind == Kind::Unavailable

@@ -49,6 +49,7 @@ mod private;
 pub mod put;
 pub mod relay;
 pub mod remove;
+mod replace;
 pub mod ring;
 pub mod run;
 pub mod script;

@@ -175,9 +175,22 @@ fn only_files_that_differ_are_copied() {
         let down = ["cp", "-r", "ring:sync/in", text(folder.path())];
         expect(board, &up, 0, "copied 3 files");
         expect(board, &down, 0, "copied 0 files, 3 already equal");
+        expect(
+            board,
+            &["history", "ring:sync", "--keep", "30d", "--yes"],
+            0,
+            "30 days",
+        );
         fs::write(&small, "two").unwrap();
         expect(board, &up, 0, "copied 1 file (3 B)");
         fs::write(&large, vec![0; 1_300_000]).unwrap();
+        expect(
+            board,
+            &down,
+            1,
+            "copied 0 files, 2 already equal, 1 skipped",
+        );
+        let down = [&down[..], &["--yes"]].concat();
         expect(board, &down, 0, "copied 1 file (1.2 MiB)");
         assert!(fs::read(&large).unwrap() == content(1_300_000));
 

@@ -10,6 +10,12 @@ const PRELUDE: &str = r#"
     roundel() { "$R" "$@"; }
     fails() { text=$1; shift; "$@" >said 2>&1 </dev/null && exit 1; grep -F -e "$text" said; }
     typed() { echo "$1" | script -qec "$R $2" /dev/null; }
+    put() { echo "$2" | roundel cp -q - "ring:$1"; }
+    has() { test "$(roundel cp "ring:$1" -)" = "$2"; }
+    keys() { roundel ls -r "ring:$1" | cut -f3 | paste -sd' '; }
+    # exits CODE TEXT COMMAND
+    exits() { code=0; "${@:3}" >said 2>&1 </dev/null || code=$?; cat said >&2
+        test $code = "$1"; grep -F -e "$2" said; }
     # fill FOLDER COUNT WORD
     fill() { mkdir -p "$3/$1"; for n in $(seq "$2"); do echo "$* $n" >"$3/$1/$n"; done
         roundel cp -r "$3/$1/." "ring:box/$1/"; }
@@ -18,7 +24,8 @@ const PRELUDE: &str = r#"
     fill old 12 good; roundel history ring:box --keep 4w
 "#;
 
-fn run(script: &str) {
+/// Runs a script against a new board, whose bucket `box` has a trash.
+pub fn run(script: &str) {
     exclusive(|| {
         let (_board, directory) = (Board::start("attic", 38_400), tempfile::tempdir().unwrap());
         let mut shell = process::command("bash");

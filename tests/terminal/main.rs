@@ -1,4 +1,4 @@
-//! `roundel top`, `shell`, `lock`, `history` and `undo` on a terminal, with real boards.
+//! `roundel top`, `shell`, `lock` and the verbs that ask, on a terminal, with real boards.
 //!
 //! The tests control the master side of a pseudo-terminal. Each runs in its own network namespace
 //! with only `lo`. That needs root, and the tests fail with a message otherwise.
@@ -7,6 +7,7 @@ mod board;
 mod history;
 mod lock;
 mod panic;
+mod path;
 mod pty;
 mod shell;
 mod top;

@@ -8,13 +8,15 @@ use std::io::{self, Write};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::job::{Done, Job};
+use super::job::{Job, Outcome};
 use super::meter::{Amount, Meter};
-use super::plan::{Plan, Step};
+use super::overwrite::Overwrite;
+use super::plan::{Plan, Selection, Step};
 use super::session::Session;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, escaped, note};
 use crate::output::progress::clear_line;
+use crate::replace;
 
 /// Jobs at a time. Small files then share the boards' fsyncs, and an unauthenticated client stays
 /// within its transfer slots.
@@ -39,6 +41,9 @@ pub(super) struct Batch<'a> {
     json: bool,
     /// Whether each copy within the ring removes its original.
     pub(super) is_move: bool,
+    pub(super) overwrite: Overwrite,
+    /// The jobs whose targets `overwrite` protects.
+    pub(super) withheld: Vec<Job>,
     /// The files that were copied or removed.
     pub(super) done: Amount,
     /// The files of `done` that took the place of another.
@@ -65,6 +70,8 @@ impl<'a> Batch<'a> {
             done: Amount::default(),
             replaced: 0,
             is_move: false,
+            overwrite: Overwrite::default(),
+            withheld: Vec::new(),
             unchanged: 0,
             skipped: 0,
             failed: 0,
@@ -86,6 +93,19 @@ impl<'a> Batch<'a> {
         clear_line();
     }
 
+    /// Asks whether to replace the files that were withheld, and does so.
+    pub(super) async fn offer_withheld(&mut self, session: &mut Session, has_progress: bool) {
+        let files = self.withheld.len() as u64;
+        if files == 0 || self.is_stopped || !replace::is_confirmed(&counted(files, "file")).await {
+            return;
+        }
+        let bytes = (self.withheld.iter()).fold(0, |sum, job| job.size.saturating_add(sum));
+        let selections = Vec::from_iter(self.withheld.drain(..).map(Selection::One));
+        self.overwrite = Overwrite::Always;
+        let total = has_progress.then_some(Amount { files, bytes });
+        self.run(session, Plan::new(&selections), total).await;
+    }
+
     async fn run_jobs(&mut self, session: &mut Session, mut plan: Plan, meter: &Meter) {
         let (mut running, mut idle) = (JoinSet::new(), Vec::new());
         let mut has_more = true;
@@ -95,8 +115,9 @@ impl<'a> Batch<'a> {
                     Ok(Some(Step::Run(job))) => {
                         let mut own = idle.pop().unwrap_or_else(|| session.another());
                         let (mut gauge, is_move) = (meter.gauge(), self.is_move);
+                        let overwrite = self.overwrite.clone();
                         running.spawn(async move {
-                            let result = job.run(&mut own, &mut gauge, is_move).await;
+                            let result = job.run(&mut own, &mut gauge, is_move, &overwrite).await;
                             gauge.finish(job.size);
                             (own, job, result)
                         });
@@ -121,16 +142,25 @@ impl<'a> Batch<'a> {
             let (own, job, result) = finished.expect("a job does not panic");
             idle.push(own);
             match result {
-                Ok(done) => self.succeed(&job, done),
+                Ok(outcome) => self.record(job, outcome),
                 Err(failure) => self.fail(failure.at(&escaped(&job.ends().0))),
             }
         }
     }
 
-    fn succeed(&mut self, job: &Job, done: Option<Done>) {
-        let (size, replaces) = (done.map(|it| it.size), done.is_some_and(|it| it.replaces));
-        self.replaced += u64::from(replaces);
+    fn record(&mut self, job: Job, outcome: Outcome) {
         self.consecutive_outages = 0;
+        let size = match outcome {
+            Outcome::Done { size, replaces } => {
+                self.replaced += u64::from(replaces);
+                Some(size)
+            }
+            Outcome::Unchanged => None,
+            Outcome::Withheld => {
+                replace::note_skipped(&escaped(&job.ends().1.unwrap_or_default()));
+                return self.withheld.push(job);
+            }
+        };
         self.unchanged += u64::from(size.is_none());
         self.done.files += u64::from(size.is_some());
         self.done.bytes = self.done.bytes.saturating_add(size.unwrap_or(0));
@@ -181,6 +211,10 @@ impl<'a> Batch<'a> {
     /// Returns the result of the command. `verb` is "copied" or "removed".
     pub(super) fn finish(self, verb: &str) -> Result<(), Failure> {
         let Some(first) = self.first_failure else {
+            if !self.withheld.is_empty() {
+                let files = counted(self.withheld.len() as u64, "file");
+                return Err(replace::not_replaced(&files));
+            }
             return self.output_error.map_or(Ok(()), |error| Err(error.into()));
         };
         if self.failed == 1 {

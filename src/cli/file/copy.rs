@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Instant;
 
 use serde_json::json;
@@ -15,6 +16,7 @@ use super::job::{Action, Job};
 use super::listing::Listing;
 use super::location::{Location, SCHEME};
 use super::meter::Meter;
+use super::overwrite::Overwrite;
 use super::plan::{Plan, Selection, Target};
 use super::session::Session;
 use super::spelling::{key_of, path_of};
@@ -33,8 +35,9 @@ A file in the ring is written ring:BUCKET/KEY, and - is standard input or output
 is created. If TO is a folder or ends in a slash, files keep their names. With -r, the contents of \
 the folder FROM are copied into the folder TO.
 
-Files that are already equal are skipped, so an interrupted copy can be run again. Others are \
-replaced without asking, and counted. Files keep their dates.
+Files that are already equal are skipped, so an interrupted copy can be run again. Another file \
+is replaced if TO names it, or if the ring keeps its content in a trash. Otherwise cp asks; \
+without a terminal it skips and names the file, and the exit code is 1. Files keep their dates.
 
 Examples:
   roundel cp holiday.mp4 ring:videos/
@@ -52,6 +55,9 @@ pub(crate) struct Args {
     /// Copy everything below a folder.
     #[arg(short, long, short_alias = 'R')]
     recursive: bool,
+    /// Replace files without asking.
+    #[arg(short, long)]
+    yes: bool,
     /// Print each file that was copied.
     #[arg(short, long)]
     verbose: bool,
@@ -72,8 +78,11 @@ pub(crate) struct Args {
 /// Arguments of `roundel mv`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-No data is transferred. If TO ends in a slash, files keep their names. The contents of a folder \
-FROM go into the folder TO. Files there are replaced without asking, and counted.
+No data is transferred. If TO is a folder or ends in a slash, files keep their names, and replace \
+others as with `roundel cp`.
+
+The contents of a folder FROM go into the folder TO. Without --yes they replace no file there: \
+such files stay where they are and are named, and the exit code is 1.
 
 Examples:
   roundel mv ring:photos/a.jpg ring:photos/2026/
@@ -85,6 +94,9 @@ pub(crate) struct MoveArgs {
     /// The new name, or the folder to move into.
     #[arg(required = true)]
     to: PathBuf,
+    /// Replace files without asking.
+    #[arg(short, long)]
+    yes: bool,
     /// Print each file that was moved.
     #[arg(short, long)]
     verbose: bool,
@@ -97,6 +109,7 @@ pub(crate) async fn run_move(args: MoveArgs, out: &mut Out) -> Result<(), Failur
     let MoveArgs {
         from,
         to,
+        yes,
         verbose,
         client,
     } = args;
@@ -114,6 +127,7 @@ pub(crate) async fn run_move(args: MoveArgs, out: &mut Out) -> Result<(), Failur
             from,
             to,
             recursive: true,
+            yes,
             verbose,
             quiet: false,
             earlier: EarlierArgs::default(),
@@ -156,9 +170,9 @@ impl<'a> End<'a> {
 /// # Errors
 /// Fails if the arguments do not fit together, no board is found, or any file is not copied.
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let to = End::parse(&args.to)?;
+    let mut to = End::parse(&args.to)?;
     let sources = args.from.iter().map(|from| End::parse(from));
-    let sources = sources.collect::<Result<Vec<_>, _>>()?;
+    let mut sources = sources.collect::<Result<Vec<_>, _>>()?;
     check_usage(&sources, &to, args.recursive)?;
     let is_earlier = args.earlier.as_of.is_some() || args.version_id.is_some();
     if is_earlier && sources.iter().any(|it| matches!(it, End::Local(_))) {
@@ -172,15 +186,30 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if matches!(to, End::Local(_)) {
         session.allow_degraded();
     }
+    if let End::Stored(to) = &mut to {
+        to.resolve_target(&mut session).await?;
+    }
+    check_target(&sources, &to)?;
     let mut selections = Vec::new();
-    for from in &sources {
+    for from in &mut sources {
+        if let End::Stored(from) = from {
+            from.respell(&mut session, is_earlier).await?;
+        }
         selections.push(select(&mut session, from, &to, args.recursive).await?);
     }
     check_selections(&selections)?;
+    copy(&args, &mut session, (&selections, &to), out).await
+}
 
+async fn copy(
+    args: &Args,
+    session: &mut Session,
+    (selections, to): (&[Selection], &End<'_>),
+    out: &mut Out,
+) -> Result<(), Failure> {
     let is_streamed = matches!(to, End::Local(path) if is_pipe(path) || is_stream(path));
     let total = match Meter::is_visible() && !args.quiet && !(is_streamed && out.is_terminal) {
-        true => Some(Plan::new(&selections).measure(&mut session).await?),
+        true => Some(Plan::new(selections).measure(session).await?),
         false => None,
     };
     // A stream may be standard output, where a report would become part of the file.
@@ -193,10 +222,23 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let started = Instant::now();
     let mut batch = Batch::new(out, detail, args.client.json);
     batch.is_move = args.is_move;
+    batch.overwrite = match selections {
+        _ if args.yes => Overwrite::Always,
+        [Selection::One(_)] if !to.is_folder() => Overwrite::Always,
+        // Two folders often have namesakes, and nobody expects a move to lose one of them.
+        [Selection::Stored(..)] if args.is_move => Overwrite::Never,
+        _ => Overwrite::IfKept(Arc::default()),
+    };
     let verb = if args.is_move { "moved" } else { "copied" };
     let has_part_files = matches!(to, End::Local(_)) && !is_streamed;
+    let work = async {
+        batch.run(session, Plan::new(selections), total).await;
+        if !matches!(batch.overwrite, Overwrite::Never) {
+            batch.offer_withheld(session, total.is_some()).await;
+        }
+    };
     tokio::select! {
-        () = batch.run(&mut session, Plan::new(&selections), total) => {}
+        () = work => {}
         failure = interruption(), if has_part_files => return Err(failure),
     }
     let is_single_failure = batch.failed > 0 && batch.done.files + batch.unchanged == 0;
@@ -213,21 +255,29 @@ fn is_pipe(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-/// Checks what can be checked without a board.
-fn check_usage(sources: &[End<'_>], to: &End<'_>, is_recursive: bool) -> Result<(), Failure> {
+/// Checks what depends on whether the target is a folder.
+fn check_target(sources: &[End<'_>], to: &End<'_>) -> Result<(), Failure> {
     if sources.len() > 1 && !to.is_folder() {
         let what = "several files can only be copied into a folder";
         return Err(Failure::usage(what, "end the target with a slash"));
     }
+    if to.is_folder() && (sources.iter()).any(|it| matches!(it, End::Local(it) if is_pipe(it))) {
+        let what = "the target is a folder, and standard input has no file name";
+        return Err(Failure::usage(
+            what,
+            "give the whole key, as in ring:BUCKET/KEY",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks what can be checked without a board.
+fn check_usage(sources: &[End<'_>], to: &End<'_>, is_recursive: bool) -> Result<(), Failure> {
     for from in sources {
         let (what, next) = match (from, to) {
             (End::Local(_), End::Local(_)) => (
                 "neither side of the copy is in the ring".to_owned(),
                 "write one side as ring:BUCKET/KEY, for example `roundel cp a.jpg ring:photos/`",
-            ),
-            (End::Local(path), _) if is_pipe(path) && to.is_folder() => (
-                "standard input has no file name".to_owned(),
-                "give the whole key, as in ring:BUCKET/KEY",
             ),
             (End::Local(path), _) if is_pipe(path) => continue,
             (End::Local(path), _) => match path.metadata() {
@@ -364,11 +414,11 @@ async fn interruption() -> Failure {
 }
 
 fn summary(batch: &Batch<'_>, ms: u64, detail: Detail, verb: &str) -> String {
-    let done = batch.done;
+    let (done, skipped) = (batch.done, batch.skipped + batch.withheld.len() as u64);
     if detail == Detail::Json {
         let summary = json!({
             "files": done.files, "bytes": done.bytes, "equal": batch.unchanged,
-            "skipped": batch.skipped, "failed": batch.failed, "replaced": batch.replaced, "ms": ms,
+            "skipped": skipped, "failed": batch.failed, "replaced": batch.replaced, "ms": ms,
         });
         return summary.to_string();
     }
@@ -379,7 +429,7 @@ fn summary(batch: &Batch<'_>, ms: u64, detail: Detail, verb: &str) -> String {
     for (count, what) in [
         (batch.replaced, "replaced"),
         (batch.unchanged, "already equal"),
-        (batch.skipped, "skipped"),
+        (skipped, "skipped"),
         (batch.failed, "failed"),
     ] {
         if count > 0 {

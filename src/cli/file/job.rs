@@ -12,6 +12,7 @@ use super::destination::{Destination, PartFile};
 use super::download::{download, unwritable};
 use super::location::SCHEME;
 use super::meter::Gauge;
+use super::overwrite::Overwrite;
 use super::session::{STALL_TIMEOUT, Session, Stat, request};
 use super::source::Source;
 use super::upload::{send, unreadable};
@@ -42,12 +43,18 @@ pub(super) enum Action {
     Remove,
 }
 
-/// The result of a [`Job`] that changed something.
+/// The result of a [`Job`] that has not failed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Done {
-    pub(super) size: u64,
-    /// The target existed before.
-    pub(super) replaces: bool,
+pub(super) enum Outcome {
+    Done {
+        size: u64,
+        /// The target existed before.
+        replaces: bool,
+    },
+    /// There was nothing to do.
+    Unchanged,
+    /// The target has other content, and may not be replaced.
+    Withheld,
 }
 
 impl Job {
@@ -62,19 +69,38 @@ impl Job {
         }
     }
 
-    /// Does the work. Returns `None` if there was nothing to do.
+    /// Returns the file in the ring that the job writes.
+    pub(super) fn target(&self) -> Option<&ObjectName> {
+        match &self.action {
+            Action::Upload(_) => Some(&self.name),
+            Action::Copy(to) => Some(to),
+            Action::Download(..) | Action::Remove => None,
+        }
+    }
+
+    /// Changes the name that [`Job::target`] has returned.
+    pub(super) fn with_target(mut self, name: ObjectName) -> Self {
+        match &mut self.action {
+            Action::Copy(to) => *to = name,
+            _ => self.name = name,
+        }
+        self
+    }
+
+    /// Does the work.
     pub(super) async fn run(
         &self,
         session: &mut Session,
         gauge: &mut Gauge,
         is_move: bool,
-    ) -> Result<Option<Done>, Failure> {
+        overwrite: &Overwrite,
+    ) -> Result<Outcome, Failure> {
         let name = &self.name;
         let mut params = json!({"bucket": name.bucket().as_str(), "key": name.key()});
         match &self.action {
-            Action::Upload(path) => upload(session, path, name, gauge).await,
+            Action::Upload(path) => upload(session, path, name, gauge, overwrite).await,
             Action::Download(to, stored) => {
-                let saved = save(session, name, stored.as_ref(), to, gauge).await;
+                let saved = save(session, name, stored.as_ref(), to, gauge, overwrite).await;
                 saved.map_err(suggest_recursion)
             }
             Action::Copy(to) if is_move && to == name => Err(Failure::usage(
@@ -84,20 +110,32 @@ impl Job {
             Action::Copy(to) => {
                 params["to"] = to.to_string().into();
                 session.add_earlier(&mut params);
-                let replaces = session.stat_of(to, false).await?.is_some();
+                let old = session.stat_of(to, false).await?;
+                if let Some(old) = &old
+                    && !overwrite.allows_stored(session, to).await
+                    && session
+                        .stat(name)
+                        .await?
+                        .is_none_or(|new| new.etag != old.etag)
+                {
+                    return Ok(Outcome::Withheld);
+                }
                 let copied = session.call("_copy_object", &params).await;
                 let copied = copied.map_err(suggest_recursion)?;
                 if is_move {
                     remove_original(session, name, copied.get()).await?;
                 }
-                Ok(done(self.size, replaces))
+                Ok(done(self.size, old.is_some()))
             }
             Action::Remove => match session.call("_remove_object", &params).await {
                 Ok(result) => {
                     let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
-                    Ok(done(self.size, false).filter(|_| result["removed"] != false))
+                    Ok(match result["removed"] == false {
+                        true => Outcome::Unchanged,
+                        false => done(self.size, false),
+                    })
                 }
-                Err(failure) if failure.kind() == Kind::NotFound => Ok(None),
+                Err(failure) if failure.kind() == Kind::NotFound => Ok(Outcome::Unchanged),
                 Err(failure) => Err(failure),
             },
         }
@@ -110,7 +148,8 @@ async fn save(
     stored: Option<&Stat>,
     destination: &Destination,
     gauge: &mut Gauge,
-) -> Result<Option<Done>, Failure> {
+    overwrite: &Overwrite,
+) -> Result<Outcome, Failure> {
     let root = &destination.root;
     if root == Path::new("-") {
         let mut out = Out::stdout();
@@ -133,7 +172,7 @@ async fn save(
         && stored.is_some_and(|it| it.size == 0)
         && !destination.relative.is_empty()
     {
-        return Ok(None);
+        return Ok(Outcome::Unchanged);
     }
     let replaces = path.exists();
     let stored = match stored {
@@ -141,12 +180,15 @@ async fn save(
         Some(listed) if replaces && listed.is_multipart() => session.stat(name).await?,
         stored => stored.cloned(),
     };
-    // A local file that cannot be read is replaced.
+    // A local file that cannot be read counts as different.
     if let Some(stored) = stored
         && let Ok(mut local) = Source::open(&path).await
         && let Ok(true) = local.equals(&stored).await
     {
-        return Ok(None);
+        return Ok(Outcome::Unchanged);
+    }
+    if replaces && !overwrite.allows_local(session, name, &path).await {
+        return Ok(Outcome::Withheld);
     }
     let mut part = PartFile::create(&path).map_err(unwritable)?;
     let stored = download(session, name, &mut part.file, gauge).await?;
@@ -161,13 +203,17 @@ async fn upload(
     path: &Path,
     name: &ObjectName,
     gauge: &mut Gauge,
-) -> Result<Option<Done>, Failure> {
+    overwrite: &Overwrite,
+) -> Result<Outcome, Failure> {
     let mut source = Source::open(path).await.map_err(unreadable)?;
     let stored = session.stat(name).await?;
     if let Some(stored) = &stored
         && source.equals(stored).await.map_err(unreadable)?
     {
-        return Ok(None);
+        return Ok(Outcome::Unchanged);
+    }
+    if stored.is_some() && !overwrite.allows_stored(session, name).await {
+        return Ok(Outcome::Withheld);
     }
     Ok(done(
         send(session, source, name, gauge).await?,
@@ -197,8 +243,8 @@ async fn remove_original(
         .map_err(|it| it.with_next("it was copied, but not removed; run the command again"))
 }
 
-fn done(size: u64, replaces: bool) -> Option<Done> {
-    Some(Done { size, replaces })
+fn done(size: u64, replaces: bool) -> Outcome {
+    Outcome::Done { size, replaces }
 }
 
 fn suggest_recursion(failure: Failure) -> Failure {

@@ -69,7 +69,7 @@ struct Buckets {
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let location = args.location.as_deref().filter(|it| *it != SCHEME);
     let location = location.map(|it| Location::parse(it, FOR_KEYS));
-    let location = location.transpose()?;
+    let mut location = location.transpose()?;
     let mut session = Session::connect(&args.client).await?;
     session.allow_degraded();
     if args.earlier.as_of.is_some() && (location.is_none() || args.sizes) {
@@ -80,6 +80,10 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         ));
     }
     let earlier = args.earlier.resolve(session.client()).await?;
+    if let Some(location) = &mut location {
+        let is_earlier = args.removed || args.versions || !earlier.is_empty();
+        location.respell(&mut session, is_earlier).await?;
+    }
     session.read_earlier(earlier);
     let has_sizes = args.sizes || (location.is_none() && out.is_terminal && !args.client.json);
     let mut printer = Printer {

@@ -5,6 +5,7 @@
 //! | [`copy`], [`list`], [`remove`], [`share`], [`history`], [`undo`] | the verbs |
 //! | [`earlier`] | the option `--as-of` |
 //! | [`location`], [`spelling`] | `ring:BUCKET/KEY`; the local path of each key |
+//! | [`resolve`], [`overwrite`] | the stored spelling of a path; which files a copy may replace |
 //! | [`plan`], [`walk`], [`listing`] | the files to work on, found one at a time |
 //! | [`batch`], [`job`], [`meter`] | several files at once; one file; the progress line |
 //! | [`upload`], [`download`], [`destination`] | transfers over `/files`; safe local writes |
@@ -24,8 +25,10 @@ pub(crate) mod list;
 mod listing;
 pub(crate) mod location;
 mod meter;
+mod overwrite;
 mod plan;
 pub(crate) mod remove;
+mod resolve;
 pub(crate) mod sample;
 pub(crate) mod session;
 pub(crate) mod share;

@@ -1,5 +1,5 @@
-//! Turns the arguments of `cp` and `rm` into jobs, one at a time, so that memory does not grow with
-//! the number of files.
+//! Turns the arguments of `cp` and `rm` into jobs, a few at a time, so that a command never holds
+//! all of them in memory.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -9,11 +9,13 @@ use super::job::{Action, Job};
 use super::listing::{Entry, Files};
 use super::location::Location;
 use super::meter::Amount;
+use super::resolve::Origin;
 use super::session::Session;
 use super::spelling::path_of;
 use super::walk::{Found, Walk, shown};
 use crate::failure::Failure;
 use crate::output::progress::Progress;
+use roundel_service::file::path::PATHS_MAX;
 
 /// Files to work on.
 #[derive(Clone, Debug)]
@@ -53,6 +55,10 @@ pub(super) struct Plan {
     walk: Option<Walk>,
     /// The position in the first selection, if that is a folder in the ring.
     files: Option<Files>,
+    origin: Origin,
+    /// The jobs that write into the ring, before and after the check of their targets.
+    unchecked: Vec<Job>,
+    checked: VecDeque<Result<Job, Failure>>,
 }
 
 impl Plan {
@@ -61,6 +67,9 @@ impl Plan {
             selections: selections.iter().cloned().collect(),
             walk: None,
             files: None,
+            origin: origin_of(selections),
+            unchecked: Vec::new(),
+            checked: VecDeque::new(),
         }
     }
 
@@ -68,7 +77,7 @@ impl Plan {
     pub(super) async fn measure(mut self, session: &mut Session) -> Result<Amount, Failure> {
         let mut progress = Progress::new("counting", "files", None);
         let mut total = Amount::default();
-        while let Some(step) = self.next(session).await? {
+        while let Some(step) = self.next_unchecked(session).await? {
             if let Step::Run(job) = step {
                 total.files += 1;
                 total.bytes = total.bytes.saturating_add(job.size);
@@ -81,8 +90,26 @@ impl Plan {
     /// Returns the next step, or `None` at the end.
     ///
     /// # Errors
-    /// A folder that the user named cannot be listed.
+    /// A folder that the user named cannot be listed, or the targets cannot be checked.
     pub(super) async fn next(&mut self, session: &mut Session) -> Result<Option<Step>, Failure> {
+        if self.checked.is_empty() {
+            // Targets in the ring are checked, many in one call.
+            while self.unchecked.len() < PATHS_MAX
+                && let Some(step) = self.next_unchecked(session).await?
+            {
+                match step {
+                    Step::Run(job) if job.target().is_some() => self.unchecked.push(job),
+                    other => return Ok(Some(other)),
+                }
+            }
+            let jobs = std::mem::take(&mut self.unchecked);
+            self.checked = self.origin.check(session, jobs).await?.into();
+        }
+        let job = self.checked.pop_front();
+        Ok(job.map(|job| job.map_or_else(Step::Fail, Step::Run)))
+    }
+
+    async fn next_unchecked(&mut self, session: &mut Session) -> Result<Option<Step>, Failure> {
         while let Some(selection) = self.selections.front() {
             let step = match selection {
                 Selection::One(job) => {
@@ -111,6 +138,20 @@ impl Plan {
             self.selections.pop_front();
         }
         Ok(None)
+    }
+}
+
+fn origin_of(selections: &[Selection]) -> Origin {
+    let target = |selection: &Selection| match selection {
+        Selection::One(job) => Some(job.target()?.key().to_owned()),
+        _ => None,
+    };
+    match selections {
+        [Selection::Local(root, to)] => Origin::Local(root.clone(), to.key.clone()),
+        [Selection::Stored(from, Target::Stored(to))] => {
+            Origin::Stored(from.clone(), to.key.clone())
+        }
+        _ => Origin::Files(selections.iter().filter_map(target).collect()),
     }
 }
 

@@ -9,12 +9,13 @@ use super::job::{Action, Job};
 use super::listing::Listing;
 use super::location::Location;
 use super::meter::{Amount, Meter};
+use super::overwrite::has_trash;
 use super::plan::{Plan, Selection, Target};
 use super::session::Session;
 use crate::client::args::ClientArgs;
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, counted, format_bytes};
-use crate::remove::{ask, confirm};
+use crate::output::out::{Out, counted, format_bytes, note};
+use crate::remove::confirm;
 
 const FOR_KEYS: &str = "`roundel rm` removes files; to remove keys, use `roundel remove KEY` or \
     `roundel remove --prefix PREFIX`";
@@ -22,9 +23,9 @@ const FOR_KEYS: &str = "`roundel rm` removes files; to remove keys, use `roundel
 /// Arguments of `roundel rm`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-On a terminal, -r counts the files and asks for confirmation. ring:BUCKET without a slash also \
-removes the bucket itself. The space is freed later, while all boards are online. To remove keys \
-and values, use `roundel remove`.
+On a terminal, -r asks for confirmation if the bucket has no trash. ring:BUCKET without a slash \
+also removes the bucket itself. The space is freed later, while all boards are online. To remove \
+keys and values, use `roundel remove`.
 
 Examples:
   roundel rm ring:photos/2026/a.jpg
@@ -73,10 +74,13 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         .locations
         .iter()
         .map(|it| Location::parse(it, FOR_KEYS));
-    let locations = locations.collect::<Result<Vec<_>, _>>()?;
+    let mut locations = locations.collect::<Result<Vec<_>, _>>()?;
     let mut session = Session::connect(&args.client).await?;
     if args.unfinished {
         return drop_uploads(&mut session, args.client.json, out).await;
+    }
+    for location in &mut locations {
+        location.respell(&mut session, false).await?;
     }
     let (mut selections, mut buckets) = (Vec::new(), Vec::new());
     for (location, text) in locations.iter().zip(&args.locations) {
@@ -90,16 +94,12 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     let mut total = None;
     if args.recursive && Meter::is_visible() {
-        let Amount { files, bytes } = Plan::new(&selections).measure(&mut session).await?;
+        let amount = Plan::new(&selections).measure(&mut session).await?;
         let can_ask = stdin().is_terminal() && stderr().is_terminal();
-        if can_ask && files > 0 && !args.yes && !args.force {
-            let files = format!("{} ({})", counted(files, "file"), format_bytes(bytes));
-            match all_have_trash(&mut session, &locations).await {
-                true => ask(&format!("Remove {files}? `roundel undo` brings them back."))?,
-                false => confirm(&files)?,
-            }
+        if can_ask && amount.files > 0 && !args.yes && !args.force {
+            confirm_unless_kept(&mut session, &locations, amount).await?;
         }
-        total = Some(Amount { files, bytes });
+        total = Some(amount);
     }
     let detail = match (args.client.json, args.verbose) {
         (true, _) => Detail::Json,
@@ -134,15 +134,23 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     batch.finish("removed")
 }
 
-async fn all_have_trash(session: &mut Session, locations: &[Location]) -> bool {
-    let state = super::earlier::call(session.client(), "_get_history", json!({}))
-        .await
-        .unwrap_or_default();
-    let rows = state["buckets"].as_array().map_or(&[][..], Vec::as_slice);
-    locations.iter().all(|location| {
-        rows.iter()
-            .any(|it| it["name"] == location.bucket.as_str() && it["keep_s"] != 0)
-    })
+/// Asks before a removal on a terminal, unless a trash can undo it.
+async fn confirm_unless_kept(
+    session: &mut Session,
+    locations: &[Location],
+    Amount { files, bytes }: Amount,
+) -> Result<(), Failure> {
+    for location in locations {
+        if !has_trash(session, &location.bucket).await {
+            return confirm(&format!(
+                "{} ({})",
+                counted(files, "file"),
+                format_bytes(bytes)
+            ));
+        }
+    }
+    note("the files go to the trash; `roundel undo` brings them back");
+    Ok(())
 }
 
 /// Finds the file with this name and, with `-r`, the folder.

@@ -63,8 +63,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if let Some(prefix) = location.strip_prefix("keys:") {
         return publish(prefix, &args, out).await;
     }
-    let location = Location::parse(location, "list the files with `roundel ls`")?;
-    let (bucket, is_for_bucket) = (location.bucket.as_str(), args.public || args.private);
+    let mut location = Location::parse(location, "list the files with `roundel ls`")?;
+    let (bucket, is_for_bucket) = (location.bucket.to_string(), args.public || args.private);
     if is_for_bucket && !location.key.is_empty() {
         let what = "only a whole bucket can be public or private";
         let next = format!("give ring:{bucket}, or omit the option to get a link to one file");
@@ -75,6 +75,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let next = "give a file, or add --public to let anybody read the bucket";
         return Err(Failure::usage(what, next));
     }
+    location.connect_and_respell(&args.client, false).await?;
     let mut client = target::connect(&args.client).await?;
     let origin = origin_for_others(&mut client, is_for_bucket).await?;
     let at_location = |error| failure_of(error).at(&location.to_string());

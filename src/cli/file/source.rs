@@ -7,10 +7,12 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use md5::{Digest, Md5};
 use tokio::sync::mpsc;
 
 use super::etag::EtagCheck;
 use super::session::Stat;
+use roundel_security::hex;
 
 /// Bytes that are read at a time.
 const PIECE_BYTES: usize = 256 * 1_024;
@@ -166,6 +168,15 @@ impl Source {
         };
         self.position += piece.len() as u64;
         Ok(Some(piece).filter(|piece| !piece.is_empty()))
+    }
+
+    /// Reads the rest of the data, and returns its MD5 in hex.
+    pub(super) async fn md5(&mut self) -> io::Result<String> {
+        let mut md5 = Md5::new();
+        while let Some(piece) = self.next().await? {
+            md5.update(&piece);
+        }
+        Ok(hex::encode(&md5.finalize()))
     }
 
     /// Returns whether the data equals a stored file. A long pipe is never equal.

@@ -1,7 +1,8 @@
 //! The files below a local folder with their keys, found one at a time.
 
 use std::collections::BTreeSet;
-use std::fs::{self, ReadDir};
+use std::ffi::OsString;
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +23,8 @@ pub(super) struct Walk {
 #[derive(Debug)]
 struct Folder {
     path: PathBuf,
-    entries: ReadDir,
+    /// The remaining names, in order, so that a board can check neighbours together.
+    names: std::vec::IntoIter<OsString>,
     is_empty: bool,
 }
 
@@ -51,11 +53,16 @@ impl Walk {
     }
 
     fn enter(&mut self, path: PathBuf) -> Result<(), Failure> {
-        let entries = fs::read_dir(&path).map_err(|error| unreadable(&path, &error))?;
+        let names = fs::read_dir(&path).and_then(|entries| {
+            let names = entries.map(|entry| Ok(entry?.file_name()));
+            names.collect::<io::Result<Vec<_>>>()
+        });
+        let mut names = names.map_err(|error| unreadable(&path, &error))?;
+        names.sort_unstable();
         self.folders.push(Folder {
             path,
-            entries,
-            is_empty: true,
+            is_empty: names.is_empty(),
+            names: names.into_iter(),
         });
         Ok(())
     }
@@ -63,14 +70,13 @@ impl Walk {
     /// Returns the next entry, or `None` at the end. The walk continues after an error.
     pub(super) fn next(&mut self) -> Result<Option<Found>, Failure> {
         while let Some(mut folder) = self.folders.pop() {
-            let path = match folder.entries.next() {
-                Some(entry) => entry.map_err(|it| unreadable(&folder.path, &it))?.path(),
+            let path = match folder.names.next() {
+                Some(name) => folder.path.join(name),
                 None if folder.is_empty => {
                     return Ok(Some(Found::Unsupported(folder.path, "an empty folder")));
                 }
                 None => continue,
             };
-            folder.is_empty = false;
             self.folders.push(folder);
             let found = fs::symlink_metadata(&path).map_err(|error| unreadable(&path, &error))?;
             let name = path.file_name().unwrap_or_default().to_string_lossy();

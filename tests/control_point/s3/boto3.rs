@@ -101,7 +101,7 @@ fn cp_rclone_pages_and_televisions_agree_about_the_same_files() {
         roundel cp -r ring:films out | grep 'copied 0 files, 3 already equal'
         test "$(rclone lsl out | sort)" = "$(rclone lsl in | sort)"
         echo changed | dd of=out/a.ts bs=1 seek=6000000 conv=notrunc
-        roundel cp -r ring:films out | grep '1 replaced, 2 already equal'
+        roundel cp -r --yes ring:films out | grep '1 replaced, 2 already equal'
         check everyday
         roundel cp -r in ring:second
         test "$(rclone lsl nas:second | sort)" = "$(rclone lsl in | sort)"

@@ -205,6 +205,10 @@ fn lftp_a_mac_and_an_extension_get_what_they_mean() {
         test "$(status -X MKCOL "$dav/box/$nfd")$(status -T s3.env "$dav/box/$nfd/c")" = 405201
         test "$(status -X PROPFIND "$dav/box/$nfd/")" = 207; grep "$nfd/c<" body
         roundel ls ring:box/Köln/c
+        mac=$dav/box/Ma%CC%88rz
+        test "$(status -X MKCOL "$mac")$(status -T s3.env "$mac/a")" = 201201
+        for name in a b; do echo typed | roundel cp - ring:box/März/$name
+            test "$(status "$mac/$name")$(cat body)" = 200typed; done
 
         put() { status -T s3.env -H "X-OC-Mtime: $1" -H "$2" "$dav/box/note"; }
         date='Sun, 09 Sep 2001 01:46:40 GMT'
