@@ -40,7 +40,10 @@ fn restore_fails_on_board_that_cannot_suppress_triggers() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let lines = "{\"backup\":1}\n{\"key\":\"a\",\"value\":1}\n{\"end\":1,\"complete\":true}";
     std::fs::write(&file, lines).unwrap();
-    let older = FakeBoard::new(|_, params| {
+    let older = FakeBoard::new(|method, params| {
+        if method == "get" {
+            return result(json!({"key": "a", "value": 1}));
+        }
         assert_eq!(params["triggers"], false);
         error(
             -32_602,

@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use super::shape::{Item, present};
 use roundel_base::merge::Kind;
+use roundel_base::version::Version;
 
 /// An [`Item`] that also has the member `type`.
 #[derive(Debug, Deserialize, Serialize)]
@@ -31,9 +32,25 @@ pub(crate) struct TypedItem {
 }
 
 impl TypedItem {
+    /// The names of the members in JSON.
+    pub(crate) const MEMBERS: [&str; 7] = [
+        "key",
+        "value",
+        "value_base64",
+        "type",
+        "version",
+        "ttl_s",
+        "locked",
+    ];
+
     /// Returns the type, if the item is a merged value.
     pub(crate) fn merged_type(&self) -> Option<Kind> {
         Kind::from_name(self.kind.as_ref()?.as_str()?)
+    }
+
+    /// Returns the version, if it is one that a board has given.
+    pub(crate) fn version(&self) -> Option<Version> {
+        self.version.as_ref()?.parse().ok()
     }
 
     /// Returns the bytes of the key and the value, as they are written in JSON.

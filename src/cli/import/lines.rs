@@ -1,10 +1,12 @@
 //! Reads and parses the lines of an import on a separate thread, so that a slow pipe does not delay
 //! requests in flight.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
 use crate::backup::{self, Header, Trailer};
@@ -37,6 +39,8 @@ pub struct Line {
     pub read: u64,
     /// The parsed line, or the reason why it cannot be parsed.
     pub content: Result<Content, String>,
+    /// The members of an item that the import does not know.
+    pub unknown: Vec<String>,
 }
 
 /// A parsed line.
@@ -173,6 +177,7 @@ fn read(
         let line = Line {
             number,
             read: total,
+            unknown: unknown_members(&content, &line),
             content,
         };
         if lines.blocking_send(Ok(line)).is_err() {
@@ -180,6 +185,16 @@ fn read(
         }
     }
     Ok(())
+}
+
+fn unknown_members(content: &Result<Content, String>, line: &[u8]) -> Vec<String> {
+    if !matches!(content, Ok(Content::Item(_))) {
+        return Vec::new();
+    }
+    let members: BTreeMap<String, IgnoredAny> =
+        serde_json::from_slice(text::without_mark(line).trim_ascii_end()).unwrap_or_default();
+    let is_unknown = |name: &String| !TypedItem::MEMBERS.contains(&name.as_str());
+    members.into_keys().filter(is_unknown).collect()
 }
 
 /// Whether a line begins like the header of a backup.

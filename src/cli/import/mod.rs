@@ -3,9 +3,11 @@
 //! Each line becomes one put. Several run concurrently, but never two for one key, so the last line
 //! of a key wins as it would sequentially. A line that cannot be parsed or stored is reported by
 //! number and skipped. The import aborts if the board refuses all puts or stops responding. The
-//! items of a backup fire no triggers, and its program is restored after them.
+//! items of a backup fire no triggers, and its program is restored after them. Items that would
+//! replace a newer value wait until the end, when the user is asked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::hash::BuildHasher;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -19,11 +21,13 @@ use crate::client::item::TypedItem;
 use crate::client::rpc::{Client, RpcError};
 use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, counted, note};
+use crate::output::out::{Out, counted, escaped, note};
 use crate::output::progress::Progress;
 use crate::put::{Params, PutValue};
+use crate::replace;
 use roundel_base::limit;
 
+mod conflict;
 mod lines;
 mod pool;
 mod program;
@@ -55,13 +59,15 @@ const NEWER_PARAMETERS: [(&str, &str); 2] = [
 /// Arguments of `roundel import`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Reads a file from `roundel backup`, `roundel export` or the web page. Existing keys with the \
-same names are overwritten; all other keys are kept.
+Reads a file from `roundel backup`, `roundel export` or the web page. Keys that are not in the \
+file are kept. Before a newer value or a changed definition is replaced, import asks. Without a \
+terminal it skips and names them, and the exit code is 1.
 
-Each line is a JSON object with \"key\" and either \"value\" or \"value_base64\". \"version\" is \
-ignored. A counter, set or map has \"type\", and replaces the current value instead of adding to \
-it. A strong key with \"ttl_s\" expires after that many seconds. Invalid lines are reported and \
-skipped, the other lines are stored, and the exit code is 1.
+Each line is a JSON object with \"key\" and either \"value\" or \"value_base64\". Outside a \
+backup, a line without \"version\" replaces any value, as `put` does. A counter, set or map has \
+\"type\", and replaces the current value instead of adding to it. A strong key with \"ttl_s\" \
+expires after that many seconds. Other members are named and ignored. Invalid lines are reported \
+and skipped, the other lines are stored, and the exit code is 1.
 
 A backup also restores scripts, timers, triggers and devices. Its keys do not fire triggers.")]
 pub struct Args {
@@ -73,12 +79,15 @@ pub struct Args {
     /// Do not fire triggers. Requires admin access if the ring has triggers.
     #[arg(long)]
     no_triggers: bool,
+    /// Replace newer values and changed definitions without asking.
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
 
 /// Counts of the lines processed so far.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     stored: u64,
     failed: u64,
@@ -105,42 +114,28 @@ impl Counts {
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let (input, size) = open(args.file.as_deref())?;
     let client = target::connect(&args.client).await?;
-    let mut import = Import {
-        pool: Pool::new(&client),
-        client,
-        in_flight: JoinSet::new(),
-        in_flight_bytes: 0,
-        keys: BTreeSet::new(),
-        consistency: args.consistency,
-        count: Counts::default(),
-        fatal: None,
-        skips_triggers: args.no_triggers,
-        has_noted_unknown_type: false,
-        header: None,
-        trailer: None,
-    };
+    let mut import = Import::new(client, &args);
     let read = import.store(input, size).await;
-    let Counts { stored, failed } = import.count;
     let is_backup = import.header.is_some();
+    if read.is_ok() {
+        import.offer_withheld().await;
+    }
+    let (Counts { stored, failed }, withheld) = (import.count, import.withheld.len() as u64);
     let is_stored = import.fatal.is_none() && read.is_ok();
     let restored = match import.header.take().filter(|_| is_stored) {
-        Some(header) => Some(import.restore(header).await),
+        Some(header) => Some(import.restore(header, args.yes).await),
         None => None,
     };
-    let mut counts = json!({"stored": stored, "failed": failed});
-    let mut text = format!("{} stored, {failed} left out", counted(stored, "item"));
-    if let Some(Ok(program::Restored { defined, refused })) = &restored {
-        (counts["defined"], counts["refused"]) = (json!(defined), json!(refused));
-        let defined = counted(*defined as u64, "definition");
-        text += &format!("; {defined} restored, {refused} left out");
-    }
-    if is_stored && !is_backup && stored + failed == 0 {
+    let definitions = restored.as_ref().and_then(|it| it.as_ref().ok());
+    let skipped = withheld + definitions.map_or(0, |it| it.withheld as u64);
+    if is_stored && !is_backup && stored + failed + skipped == 0 {
         note("the input is empty, so there was nothing to import");
     }
-    match args.client.json {
-        true => writeln!(out, "{counts}")?,
-        false => writeln!(out, "{text}")?,
-    }
+    writeln!(
+        out,
+        "{}",
+        import.summary(definitions, skipped, args.client.json)
+    )?;
     if let Some((number, failure)) = import.fatal {
         return Err(failure.at(&format!("line {number}")));
     }
@@ -164,6 +159,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             "add their secrets to the first line of the file and import it again, or define them \
              with `roundel call set_device`",
         )
+    } else if skipped > 0 {
+        return Err(replace::not_replaced(&counted(skipped, "value")));
     } else {
         return Ok(());
     };
@@ -202,7 +199,8 @@ struct CompletedPut {
     client: Client,
     item: TypedItem,
     number: u64,
-    result: Result<(), RpcError>,
+    /// Whether the item was stored. If not, the ring has a newer value.
+    result: Result<bool, RpcError>,
 }
 
 /// The state of an import: the puts in flight and their connections.
@@ -220,19 +218,100 @@ struct Import {
     fatal: Option<(u64, Failure)>,
     skips_triggers: bool,
     has_noted_unknown_type: bool,
+    /// The unknown members that have been named.
+    unknown_members: BTreeSet<String>,
+    /// Whether newer values are replaced.
+    replaces_newer: bool,
+    /// By key, the items that would replace a newer value, with the numbers of their lines.
+    withheld: BTreeMap<String, (u64, TypedItem)>,
+    /// The hashes of the keys that were stored. A later line may replace such a value.
+    stored_keys: HashSet<u64>,
     /// The first and the last line of a backup, once they are read.
     header: Option<Header>,
     trailer: Option<Trailer>,
 }
 
 impl Import {
+    fn new(client: Client, args: &Args) -> Self {
+        Import {
+            pool: Pool::new(&client),
+            client,
+            in_flight: JoinSet::new(),
+            in_flight_bytes: 0,
+            keys: BTreeSet::new(),
+            consistency: args.consistency,
+            count: Counts::default(),
+            fatal: None,
+            skips_triggers: args.no_triggers,
+            has_noted_unknown_type: false,
+            unknown_members: BTreeSet::new(),
+            replaces_newer: args.yes,
+            withheld: BTreeMap::new(),
+            stored_keys: HashSet::new(),
+            header: None,
+            trailer: None,
+        }
+    }
+
+    /// Returns the counts. `skipped` values and definitions were not replaced.
+    fn summary(&self, restored: Option<&program::Restored>, skipped: u64, json: bool) -> String {
+        let Counts { stored, failed } = self.count;
+        let mut counts = json!({"stored": stored, "failed": failed});
+        let left_out = failed + self.withheld.len() as u64;
+        let mut text = format!("{} stored, {left_out} left out", counted(stored, "item"));
+        if let Some(it) = restored {
+            (counts["defined"], counts["refused"]) = (json!(it.defined), json!(it.refused));
+            let defined = counted(it.defined as u64, "definition");
+            text += &format!(
+                "; {defined} restored, {} left out",
+                it.refused + it.withheld
+            );
+        }
+        if skipped > 0 {
+            counts["skipped"] = skipped.into();
+        }
+        if json { counts.to_string() } else { text }
+    }
+
+    /// Names the keys that have newer values, asks whether to replace those, and does so.
+    async fn offer_withheld(&mut self) {
+        for key in self.withheld.keys() {
+            replace::note_skipped(&format!("the key '{}'", escaped(key)));
+        }
+        let values = counted(self.withheld.len() as u64, "value");
+        if self.withheld.is_empty() || self.fatal.is_some() || !replace::is_confirmed(&values).await
+        {
+            return;
+        }
+        self.replaces_newer = true;
+        for (number, item) in std::mem::take(&mut self.withheld).into_values() {
+            self.start_put(number, item).await;
+        }
+        self.finish_puts().await;
+    }
+
+    /// Names each unknown member at its first line.
+    fn note_unknown(&mut self, number: u64, members: Vec<String>) {
+        for member in members {
+            let name = escaped(&member);
+            if (self.unknown_members.len() as u64) < REPORTED_MAX
+                && self.unknown_members.insert(member)
+            {
+                note(&format!(
+                    "line {number}: the member '{name}' is unknown, and is ignored in every line; \
+                     `roundel import --help` lists the members"
+                ));
+            }
+        }
+    }
+
     /// Restores the program of a backup, and prints what the backup omits.
-    async fn restore(&mut self, header: Header) -> Result<program::Restored, Failure> {
+    async fn restore(&mut self, header: Header, yes: bool) -> Result<program::Restored, Failure> {
         header.note_omissions();
         if self.trailer.as_ref().is_some_and(|it| !it.complete) {
             note("a board was offline when the backup was made, so items may be missing");
         }
-        program::restore(&mut self.client, header.program).await
+        program::restore(&mut self.client, header.program, yes).await
     }
 
     async fn store(
@@ -263,6 +342,7 @@ impl Import {
                 None => steps + 1,
             };
             progress.advance(steps - before);
+            self.note_unknown(line.number, line.unknown);
             match line.content {
                 Ok(Content::Item(item)) => self.start_put(line.number, item).await,
                 Ok(Content::Header(_)) if self.header.is_some() => {
@@ -276,10 +356,14 @@ impl Import {
                 Err(why) => self.count.skip_line(line.number, &why),
             }
         }
+        self.finish_puts().await;
+        read
+    }
+
+    async fn finish_puts(&mut self) {
         while !self.in_flight.is_empty() {
             self.finish_put().await;
         }
-        read
     }
 
     /// Returns a client once the item fits among those in flight, and none of them has its key.
@@ -313,6 +397,10 @@ impl Import {
         }
         let consistency = self.consistency;
         let triggers = self.skips_triggers.then_some(false);
+        let key_hash = self.stored_keys.hasher().hash_one(&item.key);
+        let is_checked = (self.header.is_some() || item.version().is_some())
+            && !(self.replaces_newer || self.stored_keys.contains(&key_hash));
+        self.withheld.remove(&item.key);
         self.keys.insert(item.key.clone());
         self.in_flight_bytes += item.bytes();
         self.in_flight.spawn(async move {
@@ -332,7 +420,13 @@ impl Import {
                 kind,
                 triggers,
             };
-            let result = client.call("put", &put).await.map(drop);
+            let result = async {
+                if is_checked && conflict::has_newer(&mut client, &item).await? {
+                    return Ok(false);
+                }
+                client.call("put", &put).await.map(|_| true)
+            };
+            let result = result.await;
             CompletedPut {
                 client,
                 item,
@@ -351,8 +445,16 @@ impl Import {
         self.in_flight_bytes -= done.item.bytes();
         self.pool.release(done.client);
         let error = match done.result {
-            Ok(()) => {
+            Ok(true) => {
                 self.count.stored += 1;
+                if !self.replaces_newer {
+                    let key_hash = self.stored_keys.hasher().hash_one(&done.item.key);
+                    self.stored_keys.insert(key_hash);
+                }
+                return;
+            }
+            Ok(false) => {
+                (self.withheld).insert(done.item.key.clone(), (done.number, done.item));
                 return;
             }
             Err(error) => error,
