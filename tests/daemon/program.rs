@@ -54,7 +54,7 @@ fn route_order_survives_pause_pull_and_push() {
             script(board, &["resume", which]);
             assert_eq!(last(), "a", "{which}");
         }
-        script(board, &["pull", path]);
+        script(board, &["pull", "--yes", path]);
         assert_eq!(script(board, &["push", path]), "no changes\n");
         board.call("set_program", json!({"replace": true})).unwrap();
         script(board, &["push", path]);

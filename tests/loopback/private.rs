@@ -49,7 +49,7 @@ fn exports_downloads_scripts_and_extractions_are_private_also_if_they_replace_a_
         "$0" export export; "$0" export old-export; "$0" export >redirected
         "$0" backup --no-secrets backup; "$0" backup old-backup; "$0" backup /dev/stdout >stream
         "$0" cp ring:photos/2026/a old-photo; "$0" cp -r ring:photos deep/photos
-        "$0" script pull .; "$0" script pull scripts"#;
+        "$0" script pull --yes .; "$0" script pull scripts"#;
     run(temp.path(), &node, script);
     assert_eq!(count_private_files(temp.path()), 12);
     let script = r#""$0" lock job -- sh -c umask"#;

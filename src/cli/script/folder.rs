@@ -4,6 +4,7 @@
 //! `program.json`, in the format of `set_program`.
 
 use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
@@ -13,7 +14,9 @@ use super::{parse_json, read, warn};
 use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
+use crate::file::walk::shown;
 use crate::output::out::{Out, escaped, note};
+use crate::replace;
 use roundel_base::text::counted;
 
 const PROGRAM: &str = "program.json";
@@ -30,6 +33,7 @@ fn unwritable(path: &Path, error: &std::io::Error) -> Failure {
 /// Writes the program into a directory. Unrelated files are left alone.
 pub(super) async fn pull(
     directory: &Path,
+    yes: bool,
     args: &ClientArgs,
     out: &mut Out,
 ) -> Result<(), Failure> {
@@ -40,32 +44,36 @@ pub(super) async fn pull(
     if let Some(zone) = program.zone() {
         rest["zone"] = zone.into();
     }
-    let mut count = 0;
+    let mut files = Vec::new();
     for row in program.rows().filter(|row| row.kind.is_method()) {
         let code = row.json["code"].as_str().unwrap_or_default();
-        let path = script_path(directory, row.name)?;
-        crate::private::write(&path, code).map_err(|error| unwritable(&path, &error))?;
-        count += 1;
+        files.push((script_path(directory, row.name)?, code));
     }
+    let mut count = files.len();
+    let mut others = program.rows().count() - count;
     let methods = rest.get_mut("methods").and_then(Value::as_array_mut);
     for method in methods.into_iter().flatten() {
         if let Some(method) = method.as_object_mut() {
             method.remove("code");
         }
     }
-    let path = directory.join(PROGRAM);
-    let mut text = serde_json::to_string_pretty(&rest).unwrap_or_default();
-    text.push('\n');
-    crate::private::write(&path, &text).map_err(|error| unwritable(&path, &error))?;
-    for (name, file) in method_files(directory)? {
+    let text = serde_json::to_string_pretty(&rest).unwrap_or_default() + "\n";
+    files.push((directory.join(PROGRAM), &text));
+    let skipped = write_files(files, yes).await?;
+    for path in &skipped {
+        match path.ends_with(PROGRAM) {
+            true => others = 0,
+            false => count -= 1,
+        }
+    }
+    for (name, file) in list_files(directory)?.methods {
         if !program.rows().any(|row| row.name == name) {
-            let file = escaped(&file.display().to_string());
+            let file = shown(&file);
             note(&format!(
                 "{file} is not a method of the ring; `roundel script push` would define it"
             ));
         }
     }
-    let others = program.rows().count() - count;
     let location = directory.display();
     match args.json {
         true => writeln!(out, "{}", json!({"methods": count, "others": others}))?,
@@ -76,7 +84,28 @@ pub(super) async fn pull(
             counted(others, "other definition")
         )?,
     }
-    Ok(())
+    match skipped.len() {
+        0 => Ok(()),
+        files => Err(replace::not_replaced(&counted(files, "file"))),
+    }
+}
+
+/// Writes texts to files. Returns the files that have other content and may not be replaced.
+async fn write_files(files: Vec<(PathBuf, &str)>, yes: bool) -> Result<Vec<PathBuf>, Failure> {
+    let write = |(path, text): &(PathBuf, &str)| {
+        crate::private::write(path, text).map_err(|error| unwritable(path, &error))
+    };
+    let (free, taken): (Vec<_>, Vec<_>) = files.into_iter().partition(|(path, text)| {
+        yes || !path.exists() || std::fs::read(path).is_ok_and(|old| old == text.as_bytes())
+    });
+    free.iter().try_for_each(write)?;
+    for (path, _) in &taken {
+        replace::note_skipped(&shown(path));
+    }
+    if taken.is_empty() || replace::is_confirmed(&counted(taken.len(), "file")).await {
+        return taken.iter().try_for_each(write).map(|()| Vec::new());
+    }
+    Ok(taken.into_iter().map(|(path, _)| path).collect())
 }
 
 /// Sends the definitions in a directory to the ring.
@@ -114,18 +143,31 @@ pub(super) async fn push(
     Ok(())
 }
 
-/// Lists the method files with their names. Skips the hidden files that editors and macOS create.
-fn method_files(directory: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
+/// The entries of a directory, without the hidden files that editors, Git and macOS create.
+#[derive(Default)]
+struct Files {
+    /// The files `NAME.js`, with their names.
+    methods: Vec<(String, PathBuf)>,
+    others: Vec<PathBuf>,
+}
+
+fn list_files(directory: &Path) -> Result<Files, Failure> {
     let entries =
         std::fs::read_dir(directory).map_err(|error| super::unreadable(directory, &error))?;
-    let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
-    files.sort();
-    let named = |file: PathBuf| {
-        let name = file.file_stem()?.to_str()?.to_owned();
-        let is_code = file.extension()?.eq_ignore_ascii_case("js");
-        (is_code && !name.starts_with('.')).then_some((name, file))
-    };
-    Ok(files.into_iter().filter_map(named).collect())
+    let visible = (entries.flatten()).filter(|it| !it.file_name().as_bytes().starts_with(b"."));
+    let mut paths: Vec<_> = visible.map(|entry| entry.path()).collect();
+    paths.sort();
+    let mut files = Files::default();
+    for path in paths {
+        let is_code = path
+            .extension()
+            .is_some_and(|it| it.eq_ignore_ascii_case("js"));
+        match path.file_stem().and_then(|it| it.to_str()) {
+            Some(name) if is_code => files.methods.push((name.to_owned(), path)),
+            _ => files.others.push(path),
+        }
+    }
+    Ok(files)
 }
 
 /// Reads a directory's definitions, including the code of each method.
@@ -154,7 +196,14 @@ fn read_program(directory: &Path) -> Result<Map<String, Value>, Failure> {
             "run `roundel script pull` to see the expected format",
         ));
     };
-    for (name, file) in method_files(directory)? {
+    let files = list_files(directory)?;
+    for file in files.others.iter().filter(|file| **file != path) {
+        note(&format!(
+            "skipping {}: only NAME.js and {PROGRAM} are pushed",
+            shown(file)
+        ));
+    }
+    for (name, file) in files.methods {
         let code = read(&file)?;
         match methods.iter_mut().find(|method| method["name"] == name) {
             Some(method) => method["code"] = code.into(),

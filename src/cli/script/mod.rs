@@ -99,6 +99,9 @@ enum Action {
     Pull {
         /// The directory with the definitions.
         directory: PathBuf,
+        /// Replace files that have other content without asking.
+        #[arg(short, long)]
+        yes: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -174,7 +177,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             params,
             client,
         } => test(&file, &params, &client, out).await,
-        Action::Pull { directory, client } => folder::pull(&directory, &client, out).await,
+        Action::Pull {
+            directory,
+            yes,
+            client,
+        } => folder::pull(&directory, yes, &client, out).await,
         Action::Push {
             directory,
             replace,
