@@ -9,6 +9,7 @@ mod lock;
 mod panic;
 mod path;
 mod pty;
+mod replace;
 mod shell;
 mod top;
 
