@@ -13,6 +13,7 @@ use unicode_normalization::UnicodeNormalization;
 
 use roundel_base::access::Caller;
 use roundel_base::object::{BucketName, KEY_BYTES_MAX, ObjectName};
+use roundel_proto::object::folder::parent_of;
 use roundel_proto::object::history::View;
 use roundel_proto::object::{ListRequest, Listing, ObjectError, Objects};
 
@@ -23,10 +24,10 @@ use crate::{Failure, Service};
 
 /// The paths in one call of `resolve_paths`.
 pub const PATHS_MAX: usize = 250;
-/// So many names of a folder are looked up one by one, before the folder is listed.
-const LOOKUPS_BEFORE_LISTING: usize = 4;
-/// The entries of a listed page. One page covers a call whose paths are neighbours.
-const PAGE_ENTRIES: usize = 2 * PATHS_MAX;
+/// A folder is listed if a call has at least this many paths directly in it.
+const LISTED_PATHS_MIN: usize = 2;
+/// The entries of a page, for each of those paths. One page then covers paths that are neighbours.
+const ENTRIES_PER_PATH: usize = 2;
 /// The pages that are listed of one folder. Names on other pages are looked up one by one.
 const PAGES_MAX: usize = 4;
 
@@ -83,15 +84,16 @@ impl<'a> Resolver<'a> {
     /// # Errors
     /// As [`Objects::list`].
     pub async fn spelling(&mut self, path: &str) -> Result<String, ObjectError> {
-        if path.is_ascii() || self.kind(path).await?.is_some() {
+        if path.is_ascii() || self.kind(path, 0).await?.is_some() {
             return Ok(path.to_owned());
         }
-        Ok(self.resolve(path).await?.key)
+        Ok(self.resolve(path, 1).await?.key)
     }
 
-    async fn resolve(&mut self, path: &str) -> Result<Resolved, ObjectError> {
+    /// Resolves one of the `siblings` paths that a call has in the same folder.
+    async fn resolve(&mut self, path: &str, siblings: usize) -> Result<Resolved, ObjectError> {
         let (mut key, mut kind) = (String::new(), Some(PathKind::Folder));
-        let mut below_file = None;
+        let (mut below_file, last) = (None, path.matches('/').count());
         for (index, part) in path.split('/').enumerate() {
             if kind == Some(PathKind::File) {
                 (below_file, kind) = (Some(key.clone()), None);
@@ -99,8 +101,9 @@ impl<'a> Resolver<'a> {
             key.extend((index > 0).then_some('/'));
             let mut stored = part.to_owned();
             if kind.is_some() && !part.is_empty() {
+                let siblings = if index == last { siblings } else { 0 };
                 for form in [part.to_owned(), part.nfc().collect(), part.nfd().collect()] {
-                    kind = self.kind(&format!("{key}{form}")).await?;
+                    kind = self.kind(&format!("{key}{form}"), siblings).await?;
                     if kind.is_some() {
                         stored = form;
                         break;
@@ -117,8 +120,8 @@ impl<'a> Resolver<'a> {
     }
 
     /// Returns what has exactly this key.
-    async fn kind(&mut self, key: &str) -> Result<Option<PathKind>, ObjectError> {
-        let current = self.current_kind(key).await?;
+    async fn kind(&mut self, key: &str, siblings: usize) -> Result<Option<PathKind>, ObjectError> {
+        let current = self.current_kind(key, siblings).await?;
         if current.is_some() || !self.includes_trash {
             return Ok(current);
         }
@@ -136,12 +139,29 @@ impl<'a> Resolver<'a> {
         Ok(None)
     }
 
-    async fn current_kind(&mut self, key: &str) -> Result<Option<PathKind>, ObjectError> {
+    async fn current_kind(
+        &mut self,
+        key: &str,
+        siblings: usize,
+    ) -> Result<Option<PathKind>, ObjectError> {
         let Ok(name) = ObjectName::new(self.bucket.clone(), key) else {
             return Ok(None);
         };
         let prefix = &key[..key.rfind('/').map_or(0, |slash| slash + 1)];
         let folder = self.folders.entry(prefix.to_owned()).or_default();
+        let may_list = siblings >= LISTED_PATHS_MIN && folder.pages.len() < PAGES_MAX;
+        if may_list && folder.known(key).is_none() {
+            // The first page is all of a small folder. In a large one, the next names follow this.
+            let request = ListRequest {
+                prefix: prefix.to_owned(),
+                delimiter: "/".to_owned(),
+                after: (!folder.pages.is_empty()).then(|| key.to_owned()),
+                limit: siblings * ENTRIES_PER_PATH,
+            };
+            let page = (self.objects).list_with(self.bucket, &request, |key, _| key.to_owned());
+            let page = page.await?;
+            folder.pages.push((request.after, page));
+        }
         if let Some(kind) = folder.known(key) {
             return Ok(kind);
         }
@@ -151,18 +171,6 @@ impl<'a> Resolver<'a> {
             false => PathKind::File,
         });
         folder.lookups.insert(key.to_owned(), kind);
-        if folder.lookups.len() >= LOOKUPS_BEFORE_LISTING && folder.pages.len() < PAGES_MAX {
-            // The first page is all of a small folder. In a large one, the next names follow this.
-            let request = ListRequest {
-                prefix: prefix.to_owned(),
-                delimiter: "/".to_owned(),
-                after: (!folder.pages.is_empty()).then(|| key.to_owned()),
-                limit: PAGE_ENTRIES,
-            };
-            let page = (self.objects).list_with(self.bucket, &request, |key, _| key.to_owned());
-            let page = page.await?;
-            folder.pages.push((request.after, page));
-        }
         Ok(kind)
     }
 }
@@ -225,7 +233,11 @@ pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Ca
     let resolved = async {
         let mut rows = Vec::new();
         for path in &paths {
-            rows.push(resolver.resolve(path).await?);
+            let siblings = paths
+                .iter()
+                .filter(|it| parent_of(it) == parent_of(path))
+                .count();
+            rows.push(resolver.resolve(path, siblings).await?);
         }
         Ok(Some(rows))
     };
