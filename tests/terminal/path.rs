@@ -47,7 +47,8 @@ fn every_verb_finds_a_name_in_its_other_unicode_form() {
         roundel share ring:box/f/März/b | grep -F Ma%CC%88rz/b
         roundel mv ring:box/f/März/b ring:box/b
         roundel rm -r ring:box/f/März | grep 'removed 4 files'
-        roundel ls --removed ring:box/f/März/März | grep -F f/$mac/$mac"#);
+        roundel ls --removed ring:box/f/März/März | grep -F f/$mac/$mac
+        roundel undo ring:box/f/März --all --yes; has box/f/März/März new"#);
 }
 
 /// More files lie between the two names of each pair than a board checks in one call.

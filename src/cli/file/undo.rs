@@ -69,10 +69,11 @@ pub(crate) struct Args {
 
 /// Counts the changes, asks, and makes them.
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let location = Location::parse(
+    let mut location = Location::parse(
         &args.location,
         "write it as ring:BUCKET or ring:BUCKET/PATH",
     )?;
+    location.connect_and_respell(&args.client, true).await?;
     let (client, bucket) = (
         &mut target::connect(&args.client).await?,
         location.bucket.as_str(),
