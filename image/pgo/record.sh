@@ -48,7 +48,7 @@ start_ring() {
     local board
     for board in "${@:2}"; do
         LLVM_PROFILE_FILE=$PWD/$board/board.profraw "$binary" run --interface lo --data "$board" \
-            --cluster "$1" --port $((38400 + board)) --key-file cluster.key --config roundel.toml &
+            --cluster "$1" --port $((38400 + board)) --key-file cluster.key &
         boards+=($!)
     done
     sleep 8
@@ -60,7 +60,6 @@ if [[ ${1:-} == --in-namespace ]]; then
     ip link set lo up
     export LLVM_PROFILE_FILE=/dev/null
     "$binary" key new cluster.key
-    echo 'on_terminate = "stop"' >roundel.toml
     trap 'kill "${boards[@]}"; wait' EXIT
     start_ring roundel {0..2}
     load

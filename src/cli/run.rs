@@ -16,7 +16,8 @@ use roundel_config::{Config, File, LogFormat, Overrides};
 No configuration is needed: the board finds the other boards on the LAN that have the same \
 cluster name, and joins their ring. When it is ready, it prints one line: `ready name=… id=… \
 http=http://ADDR:PORT …`. Logs go to standard error; set RUST_LOG=debug for more detail. On \
-SIGTERM, the board hands over its data and leaves the ring.")]
+SIGTERM, the board stops and stays a member of its ring. To take it out of the ring, run \
+`roundel leave`.")]
 pub struct Args {
     /// Read settings from this TOML file. Command-line options override them.
     #[arg(long, value_name = "FILE")]

@@ -418,6 +418,7 @@ mod tests {
         let config = check("").unwrap();
         assert_eq!(config, Config::new(PathBuf::from("/default")));
         assert_eq!(config.cluster.as_str(), "roundel");
+        assert_eq!(config.on_terminate, OnTerminate::Stop);
         assert!(config.ssdp.listen && config.ssdp.search && config.ssdp.advertise);
     }
 
@@ -431,7 +432,7 @@ mod tests {
              pairing = false\n\
              ring_mode = \"partial\"\nconsensus = \"raft\"\nclock = \"vector\"\n\
              detector = \"phi\"\ngrace_time_s = 30\n\
-             on_terminate = \"stop\"\nleave_timeout_s = 5\ntombstone_age_s = 60\n\
+             on_terminate = \"leave\"\nleave_timeout_s = 5\ntombstone_age_s = 60\n\
              writes_alone = false\nscripts = false\nmdns = true\nhttpmu = true\nzmq = false\n\
              reply_delay_mean_ms = 7\netcd = false\nsite_port = 4001\n\
              log_file = \"/l\"\n\
@@ -446,7 +447,7 @@ mod tests {
             "soap_writes": true, "structure": "mesh", "ring_mode": "partial",
             "consensus": "raft", "clock": "vector", "pairing": false,
             "detector": "phi",
-            "grace_time_s": 30, "on_terminate": "stop",
+            "grace_time_s": 30, "on_terminate": "leave",
             "leave_timeout_s": 5, "tombstone_age_s": 60, "reply_delay_mean_ms": 7,
             "writes_alone": false, "scripts": false, "mdns": true, "httpmu": true,
             "zmq": false, "etcd": false, "site_port": 4001,

@@ -238,7 +238,7 @@ impl Config {
             consensus: Election::default(),
             detector: Suspicion::Swim,
             grace_time: limit::GRACE_TIME,
-            on_terminate: OnTerminate::Leave,
+            on_terminate: OnTerminate::Stop,
             leave_timeout: limit::LEAVE_TIME_MAX,
             writes_alone: true,
             scripts: true,

@@ -144,12 +144,17 @@ impl Ring {
     /// invalid lines.
     pub fn tolerant(name: &str, extra_config: &'static str) -> Ring {
         let mut ring = Ring::of(&[]);
-        let mut board = ring.board_named(name, true);
-        board.extra_config = Some(extra_config);
-        board.start();
-        ring.boards.push(board);
+        ring.add_configured(name, extra_config);
         ring.settle(1);
         ring
+    }
+
+    /// Starts another such board, without waiting for it.
+    pub fn add_configured(&mut self, name: &str, extra_config: &'static str) {
+        let mut board = self.board_named(name, true);
+        board.extra_config = Some(extra_config);
+        board.start();
+        self.boards.push(board);
     }
 
     /// Starts another board, without waiting for it.

@@ -162,7 +162,9 @@ fn page_shows_board_joining_going_offline_and_returning() {
 #[test]
 fn suspicion_recovery_and_leave_appear_within_a_second() {
     exclusive(|| {
-        let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
+        let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
+        ring.add_configured("cellar", "on_terminate = 'leave'\n");
+        ring.settle(4);
         let browser = Browser::start();
         browser.open(&ring.board(0).view("boards/details"));
         browser.wait(

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::node::{Node, leave_on_terminate};
 use roundel_test_support::wait::{until, until_timed};
 use serde_json::{Value, json};
 
@@ -25,6 +25,7 @@ fn event_values(output: &str, variable: &str) -> Vec<Value> {
 #[test]
 fn strict_client_receives_join_and_leave_events() {
     let lab = Lab::new(ROUNDEL, "cp-events", 3);
+    leave_on_terminate(&lab, 1);
     let node = Node::start(&lab, 0);
     let arguments = ["--strict", "subscribe", &location(&node), "*"];
     let client = BackgroundProgram::start(&lab, 2, "events", &upnp_client(), &arguments);

@@ -90,9 +90,12 @@ impl Home {
         self.directory.path().join(name)
     }
 
+    /// Starts a board. If `path("roundel.toml")` exists, that is its configuration.
     pub fn spawn(&mut self, at: usize) -> &mut Daemon {
         let launch = launch(&self.data[at]).port(38_400 + at as u16);
         let launch = launch.option("--key-file", self.path("cluster.key"));
+        let config = Some(self.path("roundel.toml")).filter(|it| it.exists());
+        let launch = launch.optional("--config", config);
         self.boards[at].insert(launch.spawn(READY_TIME_MAX))
     }
 

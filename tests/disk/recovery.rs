@@ -167,9 +167,12 @@ fn member_with_a_blank_disk_serves_no_empty_ring_unless_the_owner_asks() {
 }
 
 #[test]
-fn boards_that_were_stopped_in_turn_keep_their_data() {
+fn boards_that_have_left_in_turn_keep_their_data() {
     isolated(|| {
-        let mut home = fill(Home::formed(3));
+        let mut home = Home::new(3);
+        fs::write(home.path("roundel.toml"), "on_terminate = 'leave'").unwrap();
+        home.start_all();
+        let mut home = fill(home);
         (0..3).for_each(|at| home.stop(at, SIGTERM));
         (0..2).for_each(|at| home.start(at));
         assert!(

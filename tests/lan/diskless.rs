@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
-use roundel_test_support::lab::node::{Node, StartOptions};
+use roundel_test_support::lab::node::{Node, StartOptions, leave_on_terminate};
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
@@ -92,12 +92,11 @@ fn diskless_board_serves_clients_and_its_loss_degrades_nothing() {
     assert_eq!(own["safe_to_unplug"], true);
     // Other boards also report that it is diskless.
     let at = nodes[0].endpoint().to_string();
-    let binary = ROUNDEL;
-    let output = lab.board(0).output(binary, &["nodes", "--node", &at]);
+    let output = lab.board(0).output(ROUNDEL, &["nodes", "--node", &at]);
     let line = output.lines().find(|line| line.contains(&diskless.name));
     let line = line.unwrap_or_else(|| panic!("{output}"));
     assert!(line.contains('!') && line.contains("diskless"), "{output}");
-    let output = lab.board(0).output(binary, &["status", "--node", &at]);
+    let output = lab.board(0).output(ROUNDEL, &["status", "--node", &at]);
     assert!(output.contains("has no working disk"), "{output}");
 
     let id = diskless.id.clone();
@@ -118,6 +117,7 @@ fn diskless_board_serves_clients_and_its_loss_degrades_nothing() {
         (reason == "").then_some(()).ok_or(reason.to_string())
     });
 
+    leave_on_terminate(&lab, 3);
     let mut again = Node::start(&lab, 3);
     assert_eq!(again.id, id, "the machine was up all the time");
     wait_for_diskless(&nodes, &id, true, ring::SETTLE_TIMEOUT);

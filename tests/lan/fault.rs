@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, StartOptions};
+use roundel_test_support::lab::node::{Node, StartOptions, leave_on_terminate};
 use roundel_test_support::lab::ring::{self, Bucket};
 use roundel_test_support::wait;
 
@@ -50,6 +50,8 @@ fn kill_of_any_one_of_five_loses_nothing_and_no_put_fails() {
 #[test]
 fn restart_of_all_nodes_keeps_all_data() {
     let lab = Lab::new(ROUNDEL, "restart", 5);
+    // Boards that all try to leave at once are the harder case.
+    (0..5).for_each(|board| leave_on_terminate(&lab, board));
     let mut nodes = ring::form(&lab, 0..5);
     let ids = ring::ids(&nodes);
     let mut bucket = Bucket::default();

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::node::{Node, leave_on_terminate};
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::{namespace, process};
 
@@ -49,6 +49,7 @@ pub fn run_on_laptop(lab: &Lab, script: &str) {
 #[test]
 fn login_outlasts_boards_that_leave_and_return_in_turn() {
     let lab = Lab::new(ROUNDEL, "login-restart", 4);
+    (0..2).for_each(|board| leave_on_terminate(&lab, board));
     (0..2).for_each(|board| give_key(&lab, board, 1));
     let mut nodes = ring::form(&lab, 0..2);
     let login = format!(

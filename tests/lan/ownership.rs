@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use roundel_test_support::lab::node::{Node, RpcError, call};
+use roundel_test_support::lab::node::{Node, RpcError, call, leave_on_terminate};
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::{namespace, process, wait};
 use serde_json::{Value, json};
@@ -183,6 +183,7 @@ fn first_bucket_or_secret_names_an_offline_board_and_removes_none() {
 #[test]
 fn boards_that_have_missed_the_confirmation_close_when_they_return() {
     let lab = Lab::in_memory(ROUNDEL, "missed", 6);
+    leave_on_terminate(&lab, 3);
     let mut nodes = ring::form(&lab, 0..5);
     nodes[0].put("door", "1").unwrap();
     assert!(nodes[3].terminate().success());
@@ -215,6 +216,7 @@ fn boards_that_have_missed_the_confirmation_close_when_they_return() {
 #[test]
 fn closed_ring_waits_for_a_board_that_has_left_to_be_updated() {
     let lab = Lab::in_memory(ROUNDEL, "leaver", 3);
+    leave_on_terminate(&lab, 2);
     let mut nodes = ring::form(&lab, 0..3);
     let keyring = |board: usize| lab.directory().join(format!("data{}/keyring", board + 1));
     let unconfirmed = [0, 1, 2].map(|board| fs::read(keyring(board)).unwrap());

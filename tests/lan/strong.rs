@@ -290,10 +290,6 @@ fn watch_survives_crash_of_its_board() {
 fn graceful_leader_stop_does_not_interrupt_writes() {
     for boards in [2, 3] {
         let lab = Lab::new(ROUNDEL, &format!("strong-stop-{boards}"), boards);
-        for board in 1..=boards {
-            let file = lab.directory().join(format!("n{board}.toml"));
-            fs::write(file, "on_terminate = \"stop\"\n").expect("a file");
-        }
         let mut nodes = form_ring(&lab, boards);
         nodes[0]
             .call("put", json!({"key": "strong/count", "value": 0}))

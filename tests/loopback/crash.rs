@@ -1,9 +1,11 @@
-//! Killed boards lose no acknowledged value.
+//! Killed or stopped boards lose no acknowledged value.
 
+use nix::sys::signal::Signal;
 use roundel_test_support::process;
+use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::ring::{BOARDS, Ring};
+use crate::ring::{BOARDS, DEADLINE, Ring};
 
 #[test]
 fn values_survive_a_crash_of_the_board_that_wrote_them() {
@@ -24,6 +26,34 @@ fn ordinary_and_strong_keys_survive_a_crash_of_all_boards() {
     for board in 0..BOARDS {
         assert_eq!(ring.get(board, "lamp"), 1);
         assert_eq!(ring.get(board, "strong/door"), 2);
+    }
+}
+
+#[test]
+fn removed_strong_key_stays_removed_after_a_shutdown_of_all_boards() {
+    let mut ring = Ring::with_key("shutdown");
+    ring.put(0, "strong/door", 1);
+    ring.put(0, "strong/lamp", 2);
+    for board in 0..BOARDS {
+        ring.boards[board].signal(Signal::SIGTERM);
+        assert!(ring.boards[board].wait_exit(DEADLINE).success());
+        if board == 0 {
+            ring.call(1, "remove", json!({"key": "strong/door"}));
+            let state = ring.call(1, "get_cluster_state", json!({}));
+            let nodes = state["cluster"]["nodes"].as_array().unwrap();
+            let members = nodes.iter().filter(|it| it["standing"] == "member");
+            assert_eq!(members.count(), BOARDS, "{state}");
+        }
+    }
+    // The board that stopped last, and has the newest data, also starts last.
+    for board in 0..BOARDS {
+        ring.boards[board] = ring.launches[board].start(DEADLINE);
+    }
+    ring.wait_until_complete();
+    for board in 0..BOARDS {
+        let page = ring.call(board, "scan_items", json!({"prefix": "strong/"}));
+        let keys = page["items"].as_array().unwrap().iter();
+        assert_eq!(Vec::from_iter(keys.map(|it| &it["key"])), ["strong/lamp"]);
     }
 }
 

@@ -6,7 +6,7 @@
 //! | `upnp` | an SSDP search, the descriptions, and actions of a third-party control point |
 //! | `call` | joining; JSON-RPC over HTTP and HTTPU; scripts |
 //! | `s3` | a file through S3 |
-//! | `crash` | killed boards, and their restart from disk; the demo |
+//! | `crash` | killed and stopped boards, and their restart from disk; the demo |
 //! | `erase` | boards that are erased or reset |
 //! | `private` | the permissions of the files that commands write |
 //! | `release` | the stores that earlier releases have written |

@@ -104,7 +104,7 @@ impl Ring {
     }
 
     /// Waits until each board lists all of them as active.
-    fn wait_until_complete(&self) {
+    pub fn wait_until_complete(&self) {
         for board in 0..self.boards.len() {
             until("the ring is complete", DEADLINE, || {
                 let state = self.call(board, "get_cluster_state", json!({}));

@@ -323,13 +323,19 @@ fn check_light_delay(directory: &Path, devices: &Devices) {
     });
 }
 
-/// Checks what the README says about SIGTERM: the board leaves the ring and exits with 0.
+/// Checks what the manual says about SIGTERM: the board exits with 0, and stays a member.
 fn check_sigterm(board: &mut Daemon, directory: &Path) {
     board.signal(Signal::SIGTERM);
     assert_eq!(board.wait_exit(TIMEOUT).code(), Some(0));
-    until_true("the others know that it left", TIMEOUT, || {
-        let members = members(directory, PORTS[1]);
-        !members.is_empty() && !members.contains(&Value::from(PORTS[0]))
+    let command = format!(
+        "roundel call get_cluster_state --node 127.0.0.1:{}",
+        PORTS[1]
+    );
+    until_true("the others list it as an offline member", TIMEOUT, || {
+        let output = shell(directory, &command).stdout;
+        let state: Value = serde_json::from_slice(&output).unwrap_or_default();
+        let mut nodes = state["cluster"]["nodes"].as_array().into_iter().flatten();
+        nodes.any(|it| it["port"] == PORTS[0] && it["standing"] == "member" && it["alive"] == false)
     });
 }
 

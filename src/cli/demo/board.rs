@@ -18,8 +18,6 @@ use roundel_security::key::ClusterKey;
 
 /// Timeout for a board to become ready after its start.
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Demo boards need no handoff on SIGTERM: a stopped board is restarted, or all of them exit.
-const CONFIG: &str = "on_terminate = \"stop\"\n";
 /// The file of the demo's cluster key. It is removed with the temporary directory.
 const KEY_FILE: &str = "cluster.key";
 
@@ -68,7 +66,6 @@ impl LocalRing {
         let prepared = std::fs::DirBuilder::new()
             .mode(0o700)
             .create(&dir)
-            .and_then(|()| std::fs::write(dir.join("roundel.toml"), CONFIG))
             .and_then(|()| {
                 let mut options = std::fs::OpenOptions::new();
                 let options = options.create_new(true).write(true).mode(0o600);
@@ -121,8 +118,6 @@ impl LocalRing {
             .args(["run", "--stop-with-stdin", "--interface", "lo", "--cluster"])
             .args([self.cluster.as_str(), "--name", &name, "--data"])
             .arg(self.dir.join(&name))
-            .arg("--config")
-            .arg(self.dir.join("roundel.toml"))
             .arg("--key-file")
             .arg(self.dir.join(KEY_FILE))
             .stdin(Stdio::piped())

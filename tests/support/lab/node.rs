@@ -47,6 +47,14 @@ impl StartOptions<'_> {
     }
 }
 
+/// Makes the board with the default options on host `board` leave its ring on SIGTERM, from its
+/// next start.
+pub fn leave_on_terminate(lab: &Lab, board: usize) {
+    let name = StartOptions::on(board).name;
+    let path = lab.directory().join(format!("{name}.toml"));
+    std::fs::write(path, "on_terminate = 'leave'\n").expect("the lab's directory is there");
+}
+
 /// A running roundel process. Killed on drop.
 pub struct Node<'a> {
     lab: &'a Lab,

@@ -3,9 +3,9 @@
 //!
 //! Orderly and immediate leave, and manual removal of an offline board from the roster.
 //!
-//! SIGTERM causes a leave by default, because owners retire boards without reading the manual, and
-//! that must not cost a replica. A leave is cancelled if it times out or no board remains to take
-//! over. Otherwise, shutting down all boards together would dissolve the ring.
+//! SIGTERM causes a leave only with `on_terminate = "leave"`. A leave is cancelled if it times out
+//! or no board remains to take over. Otherwise, shutting down all boards together would dissolve
+//! the ring.
 
 use super::*;
 use roundel_base::call::{Rejection, Unavailability};

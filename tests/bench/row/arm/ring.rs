@@ -131,7 +131,7 @@ impl Ring {
             ["toml", "out", "log"].map(|ending| self.dir.join(format!("{name}.{ending}")));
         let ip = address.ip();
         // The emulator cannot ask the kernel for the account of a client.
-        let settings = format!("on_terminate = 'stop'\nbind_addr = '{ip}'\nloopback = 'admin'\n");
+        let settings = format!("bind_addr = '{ip}'\nloopback = 'admin'\n");
         fs::write(&config, settings)?;
         let launch = Launch::new(command.get_program(), &name)
             .cluster(&self.cluster)
