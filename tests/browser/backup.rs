@@ -302,8 +302,6 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         browser.save_form();
         browser.wait_for_text("#setup button.strong", "Notify me");
         browser.click("#setup button.plain");
-        next_step(&browser, "Keep history");
-        browser.save_form();
         browser.wait_for_text("#setup button.strong", "Back up this computer");
         browser.wait_for_text("#verdict", "Healthy");
         browser.capture_page("start-set-up", Some(620));

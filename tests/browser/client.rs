@@ -111,10 +111,6 @@ fn set_up(browser: &Browser) {
     browser.save_form();
     inbox.expect("test", "from attic");
     browser.wait_for_text("#summary-facts", "Problems go to webhook");
-    next_step(browser, "Keep history");
-    browser.wait_for_text("#form", "cannot go back to an old version");
-    browser.capture_viewport("set-up-history");
-    browser.save_form();
     browser.wait_for_text("#setup button.strong", "Back up this computer");
     browser.capture_page("set-up-2", None);
     browser.click("#setup button.plain");

@@ -139,7 +139,7 @@ fn set_up(browser: &Browser, root: &Path) {
             browser.click("#door-go");
         }
     }
-    for step in ["time zone", "Get notified", "Protect"] {
+    for step in ["time zone", "Get notified"] {
         wait_long(browser, "#setup [aria-current]", step);
         browser.click("#setup button.plain");
     }

@@ -296,8 +296,6 @@ fn readme_screenshot_is_generated_and_committed_one_is_small() {
         ring.board(0)
             .call("expect_writes", json!(["laptop", 3 * 86_400]))
             .unwrap();
-        let history = json!({"default": true, "keep_s": 30 * 86_400});
-        ring.board(0).call("set_history", history).unwrap();
         ring.board(0).call("check_data", json!(["scrub"])).unwrap();
         until("the scrub", DEADLINE, || {
             let state = ring.board(0).call("get_data_state", json!({})).unwrap();

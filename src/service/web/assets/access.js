@@ -10,7 +10,6 @@ import * as failover from './failover.js';
 import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
-import * as retention from './retention.js';
 import * as revocation from './revocation.js';
 import * as router from './router.js';
 import * as run from './run.js';
@@ -63,7 +62,6 @@ export const host = () => failover.address() ?? address;
 
 export async function load() {
   if (!owner.rules()) return;
-  retention.load();
   try {
     const answers = await run.callEach('_get_credentials', {});
     const { tokens, hooks, exposed = [] } = (answers.find((it) => it.dest === id) ?? answers[0]).result;
@@ -223,14 +221,11 @@ export async function makeBackupKey(bucket, scope) {
  * @param {string} [proposedProgram]
  */
 export function newS3Key(proposed, proposedProgram = 'restic') {
-  const keep = retention.keepField();
   // An open ring has no S3 keys, and accepts a fixed pair instead.
   const isKeyed = !owner.isOpen();
   const when = () => isKeyed;
   /** @type {(values: any) => boolean} */
-  const writesBucket = (values) => values.reach === 'bucket' && values.scope === 'write';
-  /** @type {(values: any) => boolean} */
-  const canWatch = (values) => isKeyed && writesBucket(values);
+  const canWatch = (values) => isKeyed && values.reach === 'bucket' && values.scope === 'write';
   edit({
     title: proposed ? 'Connect a backup program' : 'New S3 key',
     word: isKeyed ? 'Create key' : 'Show commands',
@@ -239,8 +234,7 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
       { name: 'reach', label: 'Works for', options: [['bucket', 'One bucket'], ['all', 'All buckets']], when },
       { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: proposed, hint: 'It is created if it does not exist.', when: (values) => values.reach === 'bucket' },
       { name: 'program', label: 'Program', options: PROGRAMS, value: proposedProgram, hint: 'Give each program a bucket of its own.' },
-      { ...notify.daysField(proposed ? 3 : ''), when: canWatch },
-      { ...keep, when: (values) => writesBucket(values) && keep.when?.(values) === true }],
+      { ...notify.daysField(proposed ? 3 : ''), when: canWatch }],
     async submit(values) {
       const { name, scope, program, days } = values;
       const bucket = values.reach === 'bucket' ? values.bucket : undefined;
@@ -248,7 +242,6 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
         throw new Failure(`${bucket} holds a restic repository, which other files could damage. Choose another bucket.`);
       }
       if (bucket) await call('_set_bucket', { bucket });
-      if (bucket && scope === 'write') await retention.apply(values);
       if (days && canWatch(values)) await notify.expect(bucket, days);
       const hasFiles = Boolean(bucket) && (await call('_list_objects', { bucket, delimiter: '', limit: 1 })).objects.length > 0;
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };

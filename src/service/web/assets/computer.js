@@ -63,7 +63,6 @@ export async function backUp(proposed) {
   if (known.length > 0 && !proposed) options.unshift(['', 'Choose…']);
   /** @type {(values: import('./dialog.js').Values) => boolean} */
   const isNew = ({ computer }) => computer === ANOTHER;
-  const keep = retention.keepField(true);
   edit({
     title: 'Back up this computer',
     word: 'Continue',
@@ -71,16 +70,15 @@ export async function backUp(proposed) {
       { name: 'bucket', label: 'Its name', spelling: 'bucket', value: 'computer', complete: numbering(unstarted), hint: 'A number is added, so that no other backup has the same name.', when: isNew },
       { name: 'system', label: 'It runs', options: SYSTEMS, value: SYSTEM_OF_JOB[backups.find((it) => it.bucket === proposed)?.job?.system ?? ''] ?? /Windows|Mac/.exec(navigator.userAgent)?.[0].toLowerCase() ?? 'linux' },
       { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents` or `/srv/photos`. Leave this empty for your home folder. A backup that this page has set up keeps its folders, also on a new computer. Links to other places are not followed.' },
-      { ...notify.daysField(DAYS), label: 'Warn me after this many days without a backup', when: isNew }, { ...keep, when: (values) => isNew(values) && keep.when?.(values) === true }],
+      { ...notify.daysField(DAYS), label: 'Warn me after this many days without a backup', when: isNew }],
     async submit(values) {
       const [{ system, folder, days }, bucket] = [values, isNew(values) ? values.bucket : values.computer];
       if (/\p{Cc}/u.test(folder)) throw new Failure('A tab or another control character cannot be pasted into a terminal. Choose the folder above this one.');
       await call('_set_bucket', { bucket });
       const exists = await isRestic(bucket);
       // A new repository in this bucket would hide the old one, and an undo would then mix the two.
-      if (!exists && retention.of(bucket) && await wasRestic(bucket)) throw new Failure(`The files of ${bucket} were removed, but its history has them. Under Files, open it and choose Undo damage. To start anew instead, choose Another one.`);
+      if (!exists && retention.of(bucket) && await wasRestic(bucket)) throw new Failure(`The files of ${bucket} were removed, but its trash has them. Under Files, open it and choose Undo damage. To start anew instead, choose Another one.`);
       if (!exists && await hasFiles(bucket)) throw new Failure(`${bucket} holds other files. Choose another name.`);
-      if (isNew(values)) await retention.apply(values);
       // A backup that was retired, or has come from another ring, is no longer watched.
       const isResumed = backups.some((it) => it.bucket === bucket && ['stopped', 'retired'].includes(it.state));
       if (!notify.expectationOf(bucket) && (isNew(values) ? days : isResumed)) await notify.expect(bucket, days || String(DAYS));

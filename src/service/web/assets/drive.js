@@ -9,7 +9,6 @@ import * as authority from './authority.js';
 import * as failover from './failover.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
-import * as retention from './retention.js';
 
 const SYSTEMS = [['windows', 'Windows'], ['mac', 'macOS'], ['linux', 'Linux'], ['app', 'An app or Home Assistant']];
 /** People do not take photos every day. */
@@ -30,7 +29,6 @@ export function connect() {
   const when = () => isKeyed;
   /** @type {(values: import('./dialog.js').Values) => boolean} */
   const writes = (values) => values.bucket !== '' && values.scope === 'write';
-  const keep = retention.keepField();
   edit({
     title: 'Connect a drive',
     word: isKeyed ? 'Create key' : 'Show steps',
@@ -38,12 +36,10 @@ export function connect() {
       { name: 'name', label: 'Name of the key', spelling: 'name', hint: 'For example `laptop`. You can revoke the key under Access.', when },
       { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: 'files', isOptional: true, hint: 'It is created if it does not exist. Without one, the drive shows all buckets, and its top takes only lower-case folders.' },
       { name: 'scope', label: 'Allowed to', options: [['write', 'Read and write'], ['read', 'Read only']], when },
-      { ...keep, when: (values) => writes(values) && keep.when?.(values) === true },
       { ...notify.daysField(7), when: (values) => isKeyed && writes(values) && values.system === 'app' }],
     async submit(values) {
       const { system, name, scope, bucket, days } = values;
       if (bucket) await call('_set_bucket', { bucket });
-      if (writes(values)) await retention.apply(values);
       if (isKeyed && writes(values) && system === 'app' && days) await notify.expect(bucket, days);
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket: bucket || undefined }) : null;
       const url = urlFor(system) + (bucket ? `${bucket}/` : '');
@@ -57,21 +53,16 @@ export function connect() {
 
 /** @param {string} [known] The bucket of a phone that is set up again. */
 export async function backUpPhone(known) {
-  await Promise.all([retention.load(), notify.load()]);
-  const keep = retention.keepField(true);
-  const isNew = () => !known;
+  await notify.load();
   edit({
     title: 'Back up a phone',
     word: 'Continue',
     fields: [{ name: 'bucket', label: 'Its name', spelling: 'bucket', value: known ?? 'phone', isFixed: Boolean(known), hint: 'For example `anna-phone`. Its photos appear under Files by this name, and the phone can reach nothing else.' },
-      { ...notify.daysField(known ? (notify.expectationOf(known)?.every_s ?? 0) / 86400 || PHONE_DAYS : PHONE_DAYS), label: 'Warn me after this many days without a new photo', isOptional: false, hint: undefined },
-      { ...keep, when: (values) => isNew() && keep.when?.(values) === true }],
-    async submit(values) {
-      const { bucket, days } = values;
+      { ...notify.daysField(known ? (notify.expectationOf(known)?.every_s ?? 0) / 86400 || PHONE_DAYS : PHONE_DAYS), label: 'Warn me after this many days without a new photo', isOptional: false, hint: undefined }],
+    async submit({ bucket, days }) {
       if (!(Number(days) > 0)) throw new Failure('Give a number of days from 1 to 400.');
       await call('_set_bucket', { bucket });
-      if (isNew() && (await listFirst({ bucket, key: '' }, 1)).objects.length > 0) throw new Failure(`${bucket} holds files already. Choose another name.`);
-      if (isNew()) await retention.apply(values);
+      if (!known && (await listFirst({ bucket, key: '' }, 1)).objects.length > 0) throw new Failure(`${bucket} holds files already. Choose another name.`);
       await notify.expect(bucket, days);
       const key = await access.makeBackupKey(bucket, 'write');
       reveal('Back up a phone', [...await authority.offer(access.host()), 'On the phone, install an app that uploads photos by WebDAV, such as PhotoSync (iPhone and Android) or FolderSync (Android). Choose WebDAV as its target, and enter:',

@@ -10,7 +10,6 @@ import * as key from './key.js';
 import * as machine from './machine.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
-import * as retention from './retention.js';
 import * as router from './router.js';
 import * as summary from './summary.js';
 import * as zone from './zone.js';
@@ -18,7 +17,7 @@ import * as zone from './zone.js';
 /** Remembers in this browser that the optional steps were done or skipped. */
 const FINISHED = 'roundel-set-up';
 const POLL_MS = 3000;
-const OPTIONAL_STEPS = 4;
+const OPTIONAL_STEPS = 3;
 /** @type {?{hasZone: boolean, hasTarget: boolean, hasBackup: boolean, awaited?: string}} Known only to the owner. */
 let optional = null;
 /** @type {Set<string>} */
@@ -41,7 +40,7 @@ try {
 /** Finds out which of the optional steps are done. */
 export async function load() {
   if (owner.rules() && !isFinished) {
-    const [program, all] = await Promise.all([poll('get_program'), inventory.polled(), notify.load(), retention.load()]);
+    const [program, all] = await Promise.all([poll('get_program'), inventory.polled(), notify.load()]);
     const backups = all?.filter((it) => it.state !== 'copy') ?? [];
     const filled = backups.find((it) => it.kind !== 'files' && it.good_ms && !['stopped', 'retired'].includes(it.state))?.bucket;
     if (filled && optional?.hasBackup === false) {
@@ -72,8 +71,6 @@ export function show() {
     ...machine.diskSteps(),
     [optional?.hasZone === true, 'Set the time zone', 'Messages then show your own time.', `Use ${zone.BROWSER_ZONE}`, () => zone.choose(load)],
     [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', () => notify.add(load)],
-    [retention.isUsed(), 'Protect your files from mistakes', 'If you or a program removes the wrong files, you can undo that for 30 days.',
-      'Keep history', () => retention.recommend(load)],
     [optional?.hasBackup === true, 'Back up this computer', awaited() ? `Waiting for the first backup in ${awaited()}.` : 'Paste one text into a terminal, and your files are backed up every day.',
       awaited() ? 'Show the steps again' : 'Back up this computer', () => computers.attempt('Back up this computer', () => computer.backUp(awaited()))],
   ];
