@@ -202,6 +202,7 @@ fn replace_the_keys_after_a_leak(browser: &Browser, root: &Path) {
     browser.click("#notice-close");
     browser.wait_for_text("#computer-rows button.strong", "Recovery sheet");
     browser.click("#computer-rows button.strong");
+    browser.wait_for_text("#sheet[open]", "Confirming revokes the key");
     browser.click("#sheet-confirm");
 }
 

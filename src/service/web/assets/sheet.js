@@ -75,6 +75,7 @@ function showSheet(bucket, backup, variables) {
   // During the set-up, the job has not reported yet.
   byId('sheet-question').hidden = !backup || !(backup.needs_sheet || exposedSheetKeys(backup).length > 0 || (!backup.job && backup.state === 'waiting'));
   report('sheet-fault', '');
+  byId('sheet-revokes').hidden = exposedSheetKeys(backup).length === 0;
   byId('sheet-confirm').onclick = () => confirmSheet(bucket, backup).then(() => dialog.close(), (error) => report('sheet-fault', error.message));
   byId('sheet-print').onclick = () => print();
   byId('sheet-close').onclick = () => dialog.close();
