@@ -24,6 +24,10 @@ pub struct CannedState {
     pub files: Value,
     /// The result of `get_machine`.
     pub machine: Value,
+    /// The result of `get_history`.
+    pub history: Value,
+    /// The result of `list_objects`, whatever it asks for.
+    pub listing: Value,
     events: Value,
     /// Whether the ring changes at the feed's maximum rate, by about a hundred boards per second.
     pub busy: bool,
@@ -57,6 +61,8 @@ impl CannedState {
             health: json!({"verdict": "healthy", "problems": [], "alerts": []}),
             files: json!({"raised": false, "bytes": 0}),
             machine: Value::Null,
+            history: json!({"raised": false, "default_keep_s": null, "buckets": []}),
+            listing: json!({"buckets": []}),
             events: json!({"events": []}),
             busy: false,
         }
@@ -113,9 +119,12 @@ impl CannedState {
             "_get_credentials" => json!({"tokens": [], "hooks": []}),
             "_get_file_state" => self.files.clone(),
             "_get_data_state" => json!({"verified_ms": null, "boards": []}),
-            "_list_objects" => json!({"buckets": []}),
+            "_list_objects" => self.listing.clone(),
             "_get_notifications" => json!({"targets": [], "buckets": []}),
-            "_get_history" => json!({"raised": false, "default_keep_s": null, "buckets": []}),
+            "_get_history" => self.history.clone(),
+            "_set_history" => json!({}),
+            "_purge_history" => json!({"versions": 3, "bytes": 9_000, "next": null, "by": []}),
+            "_list_versions" => json!({"versions": [], "folders": [], "next": null}),
             "_get_failover" => json!({"on": true, "address": null, "source": "manual"}),
             "_get_former_nodes" => json!({"nodes": []}),
             "_get_sites" => json!({"sites": []}),

@@ -6,7 +6,7 @@ use roundel_test_support::browser::Browser;
 use roundel_test_support::namespace::exclusive;
 
 use crate::backup::run;
-use crate::history::click;
+use crate::history::{click, wait_for_trash};
 use crate::remote::RemoteBoard;
 
 /// Backs up one more day, and sends a request for every part. The key file comes last.
@@ -39,8 +39,6 @@ fn undo(browser: &Browser, root: &Path, time_ms: &serde_json::Value) {
          field.step = 'any'; field.valueAsNumber = at - at.getTimezoneOffset() * 60000"
     ));
     browser.save_form();
-    browser.wait_for_text("#sure[open]", "newer days stay");
-    browser.click("#sure-go");
     browser.wait_for_text("main", "parts came back");
     run(
         root,
@@ -57,8 +55,9 @@ fn every_day_comes_back_although_the_owner_chooses_an_early_time() {
         crate::opened::back_up(browser, root);
         let bucket = run(root, "basename $backup");
         let open = || browser.run(&format!("location.hash = '#/files/{}/'", bucket.trim()));
+        wait_for_trash(browser, bucket.trim());
         open();
-        click(browser, "How long to keep…");
+        click(browser, "Trash settings…");
         browser.wait_for_text("#form[open]", "Warn me");
         browser.click("#form input[type=checkbox]");
         browser.save_form();

@@ -14,7 +14,7 @@ use crate::ROUNDEL;
 use crate::backup::{COMPUTER, run, save_block};
 use crate::client::{claim_at, next_step};
 use crate::file::write;
-use crate::history::click;
+use crate::history::{click, wait_for_trash};
 use crate::layout::{AXE_VIOLATIONS, axe_source};
 use crate::process::DEADLINE;
 
@@ -111,8 +111,9 @@ fn assert_restores(browser: &Browser, root: &Path) {
 /// The damage and its repair are large changes, whose warning comes at no fixed time.
 fn open_bucket_without_warnings(browser: &Browser, root: &Path) {
     let bucket = run(root, "basename $backup");
+    wait_for_trash(browser, bucket.trim());
     browser.run(&format!("location.hash = '#/files/{}/'", bucket.trim()));
-    click(browser, "How long to keep…");
+    click(browser, "Trash settings…");
     browser.wait_for_text("#form[open]", "Warn me");
     browser.click("#form input[type=checkbox]");
     browser.save_form();

@@ -24,7 +24,7 @@ pub fn write(folder: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
 }
 
 /// Drags local files and folders onto the page.
-fn drop_paths(browser: &Browser, paths: &[&Path]) {
+pub fn drop_paths(browser: &Browser, paths: &[&Path]) {
     let data = json!({"items": [], "files": paths, "dragOperationsMask": 1});
     for kind in ["dragEnter", "dragOver", "drop"] {
         let event = json!({"type": kind, "x": 200, "y": 300, "data": data});
@@ -86,6 +86,12 @@ fn create_bucket(browser: &Browser, name: &str) {
     browser.wait_for_text("#file-empty", "Drop files");
 }
 
+/// Chooses that the bucket `photos` keeps no trash, so that the page asks before it loses a file.
+pub fn keep_no_trash(board: &Board) {
+    let settings = json!({"bucket": "photos", "keep_s": 0});
+    board.call("set_history", settings).unwrap();
+}
+
 fn put(board: &Board, key: &str) {
     let params = json!({"bucket": "photos", "key": key, "value_base64": "aGk="});
     board.call("put_object", params).unwrap();
@@ -114,12 +120,12 @@ fn upload_and_replace(browser: &Browser, local: &Path) {
     assert_eq!(download(browser, MARKUP), "second");
 
     press(browser, "Rename trip/");
-    for (path, refusal) in [("..", "cannot contain"), ("50% #1?/a", "is a file")] {
-        browser.fill("#field-key", path);
+    for (path, refusal) in [("..", "cannot be"), ("50% #1?", "is a file")] {
+        browser.fill("#field-name", path);
         browser.click("#form-go");
         browser.wait_for_text("#form-fault", refusal);
     }
-    browser.fill("#field-key", "/tour ");
+    browser.fill("#field-name", " tour ");
     browser.save_form();
     browser.wait_for_text("#file-done", "2 files moved");
     press(browser, "Open tour/");
@@ -173,6 +179,7 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
         browser.open(&board.view("data"));
         browser.click("a[href='#/files']");
         create_bucket(&browser, "Photos");
+        keep_no_trash(board);
         upload_and_replace(&browser, local.path());
         interrupt_and_cancel_upload(&browser, board, local.path());
 
@@ -182,13 +189,12 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
         wait_for_rows(&browser, &["../", "a/", "tour/", "..", MARKUP, "50% #1?"]);
         assert_eq!(download(&browser, ".."), "hi");
         press(&browser, "Rename ..");
-        browser.fill("#field-key", "50% #1?");
-        browser.click("#form-go");
-        answer(&browser, "exists already", "#sure-go");
+        browser.fill("#field-name", "dots");
+        browser.save_form();
         press(&browser, &format!("Remove {MARKUP}"));
         answer(&browser, MARKUP, "#sure-go");
-        wait_for_rows(&browser, &["../", "a/", "tour/", "50% #1?"]);
-        assert_eq!(download(&browser, "50% #1?"), "hi");
+        wait_for_rows(&browser, &["../", "a/", "tour/", "50% #1?", "dots"]);
+        assert_eq!(download(&browser, "dots"), "hi");
         press(&browser, "Open a/");
         wait_for_rows(&browser, &["/", "(no name)"]);
         assert_eq!(download(&browser, "(no name)"), "hi");
@@ -210,7 +216,7 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
 
         browser.open(&board.view("data/files"));
         press(&browser, "Remove photos");
-        answer(&browser, "57 files (1.5 MB)", "#sure-go");
+        answer(&browser, "58 files (1.5 MB)", "#sure-go");
         browser.wait_for_text("#file-empty", "No files are stored yet");
         assert_eq!(
             board.call("list_objects", json!({})).unwrap()["buckets"],
@@ -254,6 +260,7 @@ fn files_are_searched_viewed_and_changed_together() {
                 )
                 .unwrap();
         }
+        keep_no_trash(board);
         let browser = Browser::start();
         browser.resize(390, 844);
         browser.open(&board.view("files"));
@@ -510,6 +517,7 @@ fn files_with_one_name_are_all_kept() {
     exclusive(|| {
         let (mut ring, local) = (Ring::of(&["attic"]), tempfile::tempdir().unwrap());
         ring.board(0).call("set_bucket", json!(["photos"])).unwrap();
+        keep_no_trash(ring.board(0));
         let browser = Browser::start();
         browser.open(&ring.board(0).view("files/photos/"));
         browser.wait_for_text("#file-empty", "Nothing is stored");

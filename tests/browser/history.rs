@@ -1,13 +1,15 @@
-//! History in the Files view: the switch, the trash, versions, an earlier time and the warning.
+//! The past of a bucket in the Files view: the trash, versions, an earlier time and the warning.
 
 use nix::sched::{CloneFlags, unshare};
 use roundel_test_support::browser::Browser;
 use roundel_test_support::namespace::{self, exclusive};
 use roundel_test_support::process;
+use roundel_test_support::wait::until_true;
 use serde_json::{Value, json};
 
+use crate::access::call;
 use crate::file::{answer, download, press, wait_for_rows};
-use crate::process::Ring;
+use crate::process::{DEADLINE, Ring};
 
 const MARKUP: &str = "<img src=x onerror=window.hit=1>";
 const NAMES: [&str; 3] = [MARKUP, "a.txt", "beach.svg"];
@@ -27,11 +29,21 @@ pub fn click(browser: &Browser, text: &str) {
     browser.run(&format!("{button}.click()"));
 }
 
+/// Waits until the trash of a bucket covers all its files.
+pub fn wait_for_trash(browser: &Browser, bucket: &str) {
+    let settings = json!({"bucket": bucket, "keep_s": 30 * 86_400});
+    call(browser, "set_history", settings);
+    until_true("the trash covers the files", DEADLINE, || {
+        let state = call(browser, "get_history", json!([bucket]));
+        state["buckets"][0]["protected"] == true
+    });
+}
+
 fn restore_photo_from_trash(browser: &Browser) {
     press(browser, "Remove beach.svg");
-    answer(browser, "restore from the history for 30 days", "#sure-go");
+    browser.wait_for_text("#file-done", "It is in the trash for 30 days");
     wait_for_rows(browser, &NAMES[..2]);
-    click(browser, "History");
+    click(browser, "Trash");
     wait_for_rows(browser, &["beach.svg"]);
     browser.capture_viewport("history-trash");
     press(browser, "View beach.svg");
@@ -41,17 +53,16 @@ fn restore_photo_from_trash(browser: &Browser) {
     );
     browser.click("#viewer-close");
     press(browser, "Restore beach.svg");
-    answer(browser, "brings back 1 removed file", "#sure-go");
-    browser.wait_for_text("#file-empty", "Nothing was removed");
+    browser.wait_for_text("#file-empty", "The trash has nothing");
     click(browser, "Back to the current files");
     wait_for_rows(browser, &NAMES);
     assert_eq!(download(browser, "beach.svg"), PHOTO);
 }
 
 fn go_back_too_far(browser: &Browser) {
-    click(browser, "History");
+    click(browser, "Trash");
     click(browser, "An earlier time…");
-    browser.wait_for_text("#form", "History reaches back to");
+    browser.wait_for_text("#form", "The trash reaches back to");
     browser.run(
         "const field = document.getElementById('field-time');
          field.value = '2021-02-03T04:05';
@@ -67,13 +78,13 @@ fn go_back_too_far(browser: &Browser) {
 }
 
 fn empty_trash(browser: &Browser, offer: Option<&str>) {
-    click(browser, "History");
+    click(browser, "Trash");
     empty_history(browser, offer);
     click(browser, "Back to the current files");
 }
 
 fn empty_history(browser: &Browser, offer: Option<&str>) {
-    click(browser, "Empty the history…");
+    click(browser, "Empty the trash…");
     if let Some(offer) = offer {
         answer(browser, offer, "#sure-go");
         browser.wait_for_text("#file-done", "Dropped");
@@ -97,14 +108,11 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
             .for_each(|(key, text)| put(key, text));
         let browser = Browser::start();
         browser.open(&board.view("files/photos/"));
-        click(&browser, "Keep history…");
-        browser.wait_for_text("#form", "cannot go back to an old version");
-        browser.capture_viewport("history-switch");
-        browser.save_form();
+        wait_for_trash(&browser, "photos");
         restore_photo_from_trash(&browser);
 
         put(MARKUP, "newer");
-        press(&browser, &format!("History {MARKUP}"));
+        press(&browser, &format!("Versions {MARKUP}"));
         browser.wait_for_text("#versions", "5 B · current");
         browser.capture_viewport("history-versions");
         browser.click("#versions button");
@@ -124,7 +132,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         click(&browser, "Review and undo");
         browser.wait_for_text("#file-notice", "3 files were replaced or removed");
         browser.capture_viewport("history-warning");
-        click(&browser, "History");
+        click(&browser, "Trash");
         empty_history(&browser, None);
         click(&browser, "Hour by hour");
         browser.wait_for_text("#changes", "replaced");
@@ -134,8 +142,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         click(&browser, "Show them as they were");
         browser.wait_for_text("#file-rows", &format!("{} B", PHOTO.len()));
         assert_eq!(download(&browser, "a.txt"), "two");
-        click(&browser, "Restore all here…");
-        answer(&browser, "It gives 3 files the content of", "#sure-go");
+        click(&browser, "Restore all here");
         browser.wait_for_text("#file-done", "3 files restored");
         click(&browser, "Back to the current files");
         browser.wait(
@@ -206,8 +213,7 @@ fn owner_undoes_an_attack_on_a_full_ring_after_an_ignored_warning() {
             "one warning",
             "document.querySelectorAll('#file-notice p').length === 1",
         );
-        click(&browser, "Undo…");
-        answer(&browser, "newer days stay", "#sure-go");
+        click(&browser, "Undo");
         answer(&browser, "no part of the backup", "#sure-go");
         browser.wait_for_text("#file-done", "parts came back");
         wait_for_rows(&browser, &[]);

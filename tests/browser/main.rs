@@ -23,6 +23,7 @@ mod layout;
 mod machine;
 mod merged;
 mod message;
+mod name;
 mod opened;
 mod owner;
 mod photo;
@@ -31,6 +32,7 @@ mod remote;
 mod ring;
 mod script;
 mod site;
+mod trash;
 mod update;
 mod voter;
 

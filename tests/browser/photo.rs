@@ -148,7 +148,7 @@ fn new_folder_stays_and_an_upload_keeps_its_date() {
         File::create(&path).unwrap().set_modified(noon).unwrap();
         choose(&browser, &path);
         press(&browser, "Rename letter");
-        browser.fill("#field-key", "moved");
+        browser.fill("#field-name", "moved");
         browser.save_form();
         wait_for_rows(&browser, &["empty/", "moved"]);
         browser.wait_for_text("#file-rows", "2019-05-0");

@@ -129,6 +129,11 @@ fn rings_pair_copy_and_restore_from_their_pages() {
         }
         pair_and_share(browser, home, aunt);
         keep_a_copy(browser);
+        choose(browser, "Change: photos");
+        browser.fill("#field-days", "7");
+        browser.click("#form-go");
+        crate::file::answer(browser, "dropped for good", "#sure-go");
+        browser.wait("no dialog", "!document.querySelector('dialog[open]')");
         let before_ms = browser.run("return Date.now()");
 
         for number in 1..FILES {

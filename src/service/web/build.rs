@@ -19,7 +19,7 @@ const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup
     cards.js image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js \
     bucket.js privacy.js inventory.js notify.js retention.js repository.js access.js object.js \
     restic.js snapshot.js unlock.js drive.js sheet.js computer.js computers.js total.js summary.js \
-    setup.js listing.js viewer.js job.js transfer.js equal.js upload.js change.js undo.js \
+    setup.js listing.js viewer.js job.js transfer.js equal.js undo.js upload.js change.js \
     earlier.js menu.js exif.js thumbnail.js row.js file.js version.js opened.js site-form.js \
     site-copy.js site.js remedy.js verdict.js page.js";
 

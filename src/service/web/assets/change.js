@@ -1,18 +1,22 @@
 // The dialogs that create, rename, remove and share files, folders and buckets.
 
 import { Failure, call } from './wire.js';
-import { bytes, keyText, many, moment, say } from './word.js';
-import { byId, copyable } from './dom.js';
+import { bytes, keyText, many, moment } from './word.js';
+import { copyable } from './dom.js';
 import { ask, choose, edit, reveal } from './dialog.js';
-import { each, run } from './job.js';
-import { LIST_ENTRIES_MAX, isMarker, listFirst, pagesOf, routeOf, titleOf, urlOf } from './object.js';
+import { announce, each, run } from './job.js';
+import { LIST_ENTRIES_MAX, isMarker, listFirst, namesText, pagesOf, resolve, routeOf, titleOf, urlOf } from './object.js';
 import { isRestic } from './repository.js';
 import * as access from './access.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
 import * as router from './router.js';
+import * as undo from './undo.js';
 
-/** @typedef {import('./object.js').Place} Place */
+/**
+ * @typedef {import('./object.js').Place} Place
+ * @typedef {import('./listing.js').Row} Row
+ */
 
 const CALLS_AT_ONCE = 4;
 const LAN_ONLY = 'The link works only on your home network, not over the internet.';
@@ -26,7 +30,7 @@ export function start(onChange) {
 
 /** @param {string} outcome */
 function finish(outcome) {
-  say(byId('file-done'), outcome);
+  announce(outcome);
   reload();
 }
 
@@ -34,11 +38,10 @@ export function newBucket() {
   edit({
     title: 'New bucket',
     word: 'Create',
-    fields: [{ name: 'bucket', label: 'Name', spelling: 'bucket', hint: 'At least three letters or digits, such as `photos`.' }, retention.keepField()],
+    fields: [{ name: 'bucket', label: 'Name', spelling: 'bucket', hint: 'At least three letters or digits, such as `photos`.' }],
     async submit(values) {
       const bucket = values.bucket.trim();
       await call('_set_bucket', { bucket });
-      await retention.apply(values);
       router.go(routeOf({ bucket, key: '' }));
     },
   });
@@ -51,9 +54,10 @@ export function newFolder({ bucket, key }) {
     word: 'Create',
     fields: [{ name: 'name', label: 'Name' }],
     async submit({ name }) {
-      const folder = { bucket, key: key + withSlash(name) };
-      await checkParents(folder);
-      if (!await isFolder(folder)) await call('_put_object', { ...folder, text: '' });
+      if (cleaned(name) === '') throw new Failure('Fill in “Name” first.');
+      const [found] = await locate(bucket, [key + withSlash(name)]);
+      const folder = { bucket, key: found.key };
+      if (!found.kind) await call('_put_object', { ...folder, text: '' });
       router.go(routeOf(folder));
     },
   });
@@ -65,30 +69,42 @@ export function newFolder({ bucket, key }) {
  */
 function cleaned(path) {
   const parts = path.split('/').map((it) => it.trim()).filter(Boolean);
-  if (parts.includes('.') || parts.includes('..')) throw new Failure('A path cannot contain . or .. as a name. Write it from the top of the bucket, such as 2026/trip.');
+  if (parts.includes('.') || parts.includes('..')) throw new Failure('A name cannot be . or .., and a path cannot contain them.');
   return parts.join('/');
 }
 
 /** @param {string} path */
 const withSlash = (path) => cleaned(path) && `${cleaned(path)}/`;
 
-/** @type {(place: Place) => Promise<boolean>} Of the keys with this prefix, the key itself is the first. */
-const isFile = async (place) => (await listFirst(place, 1)).objects[0]?.key === place.key;
-
-/** @type {(place: Place) => Promise<boolean>} */
-const isFolder = async ({ bucket, key }) => (await listFirst({ bucket, key: key.replace(/\/?$/, '/') }, 1)).objects.length > 0;
-
 /** @param {string} key The last part of a folder keeps its slash. */
 const lastPart = (key) => /[^/]*\/?$/.exec(key)?.[0] ?? '';
 
+/** @param {string} key */
+const parentOf = (key) => key.slice(0, key.length - lastPart(key).length);
+
 /**
- * Refuses a path that uses the name of a file for a folder, which no computer could copy.
- * @param {Place} place
+ * Returns what is at some paths. Refuses one that uses the name of a file for a folder, which no computer could copy.
+ * @param {string} bucket
+ * @param {string[]} paths
  */
-async function checkParents({ bucket, key }) {
-  for (const { index } of key.matchAll(/\//g)) {
-    if (await isFile({ bucket, key: key.slice(0, index) })) throw new Failure(`${keyText(key.slice(0, index), 60)} is a file. Choose another name for the folder.`);
-  }
+async function locate(bucket, paths) {
+  const { found, isChecked } = await resolve(bucket, paths);
+  if (!isChecked) throw new Failure('Too few boards are online to check whether the name is free. Try again when they are back.');
+  const file = found.find((it) => it.below_file)?.below_file;
+  if (file) throw new Failure(`${keyText(file, 60)} is a file. Choose another name for the folder.`);
+  return found;
+}
+
+/**
+ * Returns the keys under which files and folders can be stored without meeting another one of either kind.
+ * @param {string} bucket
+ * @param {string[]} paths
+ */
+async function freeKeys(bucket, paths) {
+  const found = await locate(bucket, paths);
+  const taken = found.find((it) => it.kind);
+  if (taken) throw new Failure(`The ${taken.kind} ${keyText(taken.key, 60)} exists already. Choose another name or folder.`);
+  return found.map((it) => it.key);
 }
 
 /**
@@ -137,105 +153,97 @@ async function move(file, key) {
 }
 
 /**
- * @param {Place} place
- * @param {(to: Place) => Promise<void>} rename Called only with a key that differs.
- * @param {(text: string) => string | Promise<string>} keyOf
+ * Renames a file or a folder within its folder. A file's extension has a field of its own, so that a new name keeps it.
+ * @param {Row} row
  */
-function askForName(place, rename, keyOf) {
+export function rename({ kind, place }) {
+  const isFolder = kind === 'folder';
+  const parent = isFolder ? parentOf(place.key) : place.key.slice(0, place.key.lastIndexOf('/') + 1);
   // A text field drops line breaks, which must not count as a change.
-  const value = place.key.replace(/[\r\n]/g, '');
+  const old = place.key.slice(parent.length).replace(/[\r\n/]/g, '');
+  const [, stem, ending] = (!isFolder && /^(.+?)\.((?:tar\.)?[^.\s]+)$/.exec(old)) || ['', old, ''];
   edit({
     title: `Rename ${titleOf(place)}`,
     word: 'Rename',
-    fields: [{ name: 'key', label: `Path in ${place.bucket}`, value, hint: 'Change the folders in the path to move it.' }],
-    async submit({ key }) {
-      const to = key === value ? place : { bucket: place.bucket, key: await keyOf(key) };
-      if (to.key === place.key) return;
-      await checkParents(to);
-      await rename(to);
+    fields: [{ name: 'name', label: 'Name', value: stem }, { name: 'extension', label: 'Extension', value: ending, isOptional: true, when: () => ending !== '' }],
+    async submit({ name, extension }) {
+      if (name === stem && extension === ending) return;
+      if ((name + extension).includes('/')) throw new Failure('A name cannot contain /. To change the folder, choose Move.');
+      if (cleaned(name) === '') throw new Failure('Fill in “Name” first.');
+      const suffix = extension.trim().replace(/^\.*(?=.)/, '.');
+      const isTyped = name !== stem && cleaned(name).toLowerCase().endsWith(suffix.toLowerCase());
+      const path = parent + cleaned(name) + (isTyped ? '' : suffix) + (isFolder ? '/' : '');
+      if (path.normalize() === place.key.normalize()) return;
+      const [key] = await freeKeys(place.bucket, [path]);
+      if (isFolder) {
+        run(`Rename ${titleOf(place)}`, (job) => forEachFile([{ place }], job, `moved to ${titleOf({ ...place, key })}`, (file) => move(file, key + file.key.slice(place.key.length))));
+        return;
+      }
+      await move(place, key);
+      finish(`Renamed to ${titleOf({ ...place, key })}.`);
     },
   });
 }
 
-/** @param {Place} file */
-export function renameFile(file) {
-  askForName(file, async (to) => {
-    if (await isFolder(to)) throw new Failure('A folder with this name exists. Choose another name.');
-    if (await isFile(to) && !await choose('Replace 1 file?', [`${titleOf(to)} exists already.`, retention.of(to.bucket)?.keep_s ? 'It stays among the versions of that name.' : 'Replacing it cannot be undone.'], 'Replace')) {
-      throw new Failure('A file with this name exists. Choose another name.');
-    }
-    await move(file, to.key);
-    finish(`Renamed to ${titleOf(to)}.`);
-  }, async (text) => (/(^|\/)\s*$/.test(text) || await isFolder({ ...file, key: cleaned(text) }) ? withSlash(text) + lastPart(file.key) : cleaned(text)));
-}
-
-/** @param {Place} folder */
-export function renameFolder(folder) {
-  askForName(folder, async (to) => {
-    if (to.key.startsWith(folder.key)) throw new Failure('A folder cannot be moved into itself. Choose another path.');
-    if ((await listFirst(to, 1)).objects.length > 0) throw new Failure('A folder with this name exists. Choose another name.');
-    run(`Rename ${titleOf(folder)}`, (job) => forEachFile([{ place: folder }], job, `moved to ${titleOf(to)}`,
-      (file) => move(file, to.key + file.key.slice(folder.key.length))));
-  }, withSlash);
-}
-
-/** @param {Place} file */
-export function removeFile(file) {
-  ask(`Remove ${titleOf(file)}?`, [`The file is removed from every board. ${retention.consequence(file.bucket)}`], 'Remove', async () => {
-    await call('_remove_object', file);
-    finish(`Removed ${titleOf(file)}.`);
-  });
-}
-
 /**
- * Removes a folder with all its files, or a whole bucket if the key is empty.
- * @param {Place} folder
+ * Describes what the removal of some rows destroys.
+ * @param {Row[]} rows
  */
-export async function removeFolder(folder) {
-  const listing = await listFirst(folder, LIST_ENTRIES_MAX).catch(() => null);
+async function lossOf(rows) {
+  const [{ kind, place }] = rows;
+  if (rows.length > 1) {
+    return [namesText(rows.map((it) => it.name)), `They are removed from every board.${rows.some((it) => it.kind === 'folder') ? ' Folders are removed with all their files.' : ''}`];
+  }
+  if (kind === 'file') return ['The file is removed from every board.'];
+  const listing = await listFirst(place, LIST_ENTRIES_MAX).catch(() => null);
   const files = listing?.objects.filter((it) => !isMarker(it)) ?? [];
   const contents = `${listing?.next ? 'more than ' : ''}${many(files.length, 'file')} (${bytes(files.reduce((sum, it) => sum + it.size, 0))})`;
-  const text = listing && !listing.next && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board. ${retention.consequence(folder.bucket)}`;
-  const warning = await isRestic(folder.bucket, folder.key) ? ['This is a backup. None of its days can be restored afterwards.'] : [];
-  ask(`Remove ${titleOf(folder)}?`, [...warning, text], 'Remove', () => {
-    run(`Remove ${titleOf(folder)}`, async (job) => {
-      const outcome = await forEachFile([{ place: folder }], job, 'removed', (file) => call('_remove_object', file));
-      if (folder.key !== '' || job.signal.aborted) return outcome;
-      await call('_remove_bucket', { bucket: folder.bucket });
-      return `Removed the bucket ${folder.bucket}.`;
-    });
-  });
+  return [...await isRestic(place.bucket, place.key) ? ['This is a backup. None of its days can be restored afterwards.'] : [],
+    listing && !listing.next && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board.`];
 }
 
-/** @param {import('./listing.js').Row[]} rows */
-export function removeAll(rows) {
-  const title = `Remove ${many(rows.length, 'item')}`;
-  const folders = rows.some((it) => it.kind === 'folder') ? ' Folders are removed with all their files.' : '';
-  ask(`${title}?`, [rows.slice(0, 5).map((it) => keyText(it.name, 40)).join(', ') + (rows.length > 5 ? ` and ${rows.length - 5} more` : ''), `They are removed from every board.${folders} ${retention.consequence(rows[0].place.bucket)}`], 'Remove', () => {
-    run(title, (job) => forEachFile(rows, job, 'removed', (file) => call('_remove_object', file)));
+/**
+ * Removes files, folders with all their files, or one bucket. It asks only if no trash keeps them.
+ * @param {Row[]} rows
+ */
+export function remove(rows) {
+  const [{ kind, place }] = rows;
+  const { bucket } = place;
+  const title = `Remove ${rows.length > 1 ? many(rows.length, 'item') : titleOf(place)}`;
+  run(title, async (job) => {
+    const keepTime = await retention.keepTime(bucket);
+    if (!keepTime && !await choose(`${title}?`, [...await lossOf(rows), retention.finality()], 'Remove')) return '';
+    /** @type {string[]} */
+    const keys = [];
+    let text = await forEachFile(rows, job, 'removed', (file) => call('_remove_object', file).then(() => keys.push(file.key)));
+    if (rows.length === 1 && !job.signal.aborted) {
+      if (kind === 'bucket') await call('_remove_bucket', { bucket });
+      if (kind !== 'folder') text = `Removed ${kind === 'bucket' ? 'the bucket ' : ''}${titleOf(place)}.`;
+    }
+    if (!keepTime || keys.length === 0) return text;
+    const subject = kind === 'bucket' ? 'Its files are' : keys.length > 1 ? 'They are' : 'It is';
+    return [`${text} ${subject} in the trash for ${keepTime}.`, ['Restore', () => undo.takeBack(bucket, keys)]];
   });
 }
 
 /**
- * @param {Place} folder The folder that the rows are in.
- * @param {import('./listing.js').Row[]} rows
+ * @param {Row[]} rows
+ * @param {string} [from] The folder that the rows are shown in.
  */
-export function moveAll({ bucket, key: from }, rows) {
-  const title = `Move ${many(rows.length, 'item')}`;
+export function moveAll(rows, from = parentOf(rows[0].place.key)) {
+  const { bucket } = rows[0].place;
+  const title = `Move ${rows.length > 1 ? many(rows.length, 'item') : titleOf(rows[0].place)}`;
   edit({
     title,
     word: 'Move',
     fields: [{ name: 'key', label: `Folder in ${bucket}`, value: from, isOptional: true, hint: 'It is created if needed. Empty means the top of the bucket.' }],
     async submit({ key }) {
-      const [to, names] = [withSlash(key), rows.map((it) => lastPart(it.place.key))];
-      if (new Set(names).size < names.length) throw new Failure('Some of them have the same name. Rename those first.');
-      await checkParents({ bucket, key: to });
-      for (const [at, { kind, place }] of rows.entries()) {
-        if (kind === 'folder' && to.startsWith(place.key)) throw new Failure('A folder cannot be moved into itself. Choose another one.');
-        const target = { bucket, key: to + names[at].replace(/\/$/, '') };
-        if (await isFile(target) || await isFolder(target)) throw new Failure(`${keyText(names[at], 60)} exists there already. Choose another folder.`);
-      }
-      run(title, (job) => forEachFile(rows, job, 'moved', (file, item) => move(file, to + lastPart(item.key) + file.key.slice(item.key.length))));
+      const names = rows.map((it) => lastPart(it.place.key));
+      if (new Set(names.map((it) => it.replace(/\/$/, '').normalize())).size < names.length) throw new Failure('Some of them have the same name. Rename those first.');
+      const keys = await freeKeys(bucket, names.map((name) => withSlash(key) + name));
+      if (rows.some(({ kind, place }) => kind === 'folder' && keys[0].startsWith(place.key))) throw new Failure('A folder cannot be moved into itself. Choose another one.');
+      const targets = new Map(rows.map((it, at) => [it.place, keys[at]]));
+      run(title, (job) => forEachFile(rows, job, 'moved', (file, item) => move(file, targets.get(item) + file.key.slice(item.key.length))));
     },
   });
 }

@@ -188,7 +188,7 @@ export async function repair(bucket) {
   const { job, fault, kind } = await inventory.find(bucket).catch(() => null) ?? {};
   const again = button('Set it up again', () => { byId('notice-close').click(); attempt('Set it up again', () => renew(bucket)); });
   if (!job) {
-    reveal(`Repair ${bucket}`, [kind === 'job' && fault ? `Its files were removed or overwritten. Bring them back under Files: open ${bucket}, and choose Undo damage. If it has no history, set it up again, which starts anew.`
+    reveal(`Repair ${bucket}`, [kind === 'job' && fault ? `Its files were removed or overwritten. Bring them back under Files: open ${bucket}, and choose Undo damage. If it has no trash, set it up again, which starts anew.`
       : 'Switch that computer or phone on, connect it to your home network, and run its backup program. If this page has set the backup up, you can do that again.', again]);
     return;
   }

@@ -3,7 +3,7 @@
 import { Failure, call } from './wire.js';
 import { bytes, make, many, moment, say } from './word.js';
 import { button, byId, render } from './dom.js';
-import { ask, edit, reveal } from './dialog.js';
+import { ask, choose, edit, reveal } from './dialog.js';
 import { run } from './job.js';
 import { titleOf, urlOf } from './object.js';
 import * as owner from './owner.js';
@@ -35,6 +35,11 @@ export function leave() {
   past = {};
 }
 
+/** Shows the trash unless another past is shown, because a removed bucket has no current files. */
+export function enter() {
+  if (!isShown()) past = { isTrash: true };
+}
+
 /** @param {Past} wanted */
 function go(wanted) {
   past = wanted;
@@ -54,7 +59,7 @@ function pickTime({ oldest_ms: oldestMs }, { title = 'Show the files as they wer
   edit({
     title,
     word,
-    fields: [{ name: 'time', label: 'Date and time', type: 'datetime-local', value: new Date(proposedMs - new Date(proposedMs).getTimezoneOffset() * 60000).toISOString().slice(0, 16), hint: `History reaches back to ${moment(oldestMs + 999)}.` },
+    fields: [{ name: 'time', label: 'Date and time', type: 'datetime-local', value: new Date(proposedMs - new Date(proposedMs).getTimezoneOffset() * 60000).toISOString().slice(0, 16), hint: `The trash reaches back to ${moment(oldestMs + 999)}.` },
       { name: 'isPartial', label: 'Show what is left of that time', type: 'checkbox', when: ({ time }) => timeOf(time) < oldestMs }],
     async submit({ time, isPartial }) {
       const timeMs = timeOf(time);
@@ -95,19 +100,22 @@ export async function showVersions({ bucket, key }) {
   /** @type {(it: Version) => HTMLElement} */
   const itemOf = ({ version, written_ms: writtenMs, current: isCurrent, size, author }) => {
     const time = moment(writtenMs);
-    const bringBack = () => call('_copy_object', { bucket, key, version, to: `${bucket}/${key}` }).then(() => {
+    const bringBack = async () => {
+      const hasCurrent = page?.versions.some((it) => it.current && it.size !== null);
+      if (hasCurrent && !await retention.keepTime(bucket) && !await choose(`Replace ${title}?`, ['Its present content is lost.', retention.finality()], 'Replace')) return;
+      await undo.restoreVersion(bucket, { key, version });
       byId('notice-close').click();
       say(byId('file-done'), `Restored ${title} as it was at ${time}.`);
       reload(false);
-    }, fail);
+    };
     return make('li', {}, make('div', {}, make('b', {}, time), ` · ${size === null ? 'removed' : bytes(size)}${isCurrent && size !== null ? ' · current' : ''}${author ? ` · by ${author.text}` : ''}`),
       size === null ? null : make('a', { href: urlOf({ bucket, key, query: `version=${version}` }, true), download: '', 'aria-label': `Download the version of ${time}` }, 'Download'),
-      size === null || isCurrent ? null : button('Restore', bringBack, 'plain', `Restore the version of ${time}`));
+      size === null || isCurrent ? null : button('Restore', () => bringBack().catch(fail), 'plain', `Restore the version of ${time}`));
   };
   /** @type {{versions: Version[], next: ?string} | void} */
   const page = await call('_list_versions', { bucket, key, limit: VERSIONS_MAX }).catch(fail);
-  reveal(`History of ${title}`, [make('ul', { class: 'list', id: 'versions' }, ...(page?.versions ?? []).map(itemOf)), fault,
-    ...(page?.next ? ['For older versions, choose An earlier time in the folder’s History.'] : [])]);
+  reveal(`Versions of ${title}`, [make('ul', { class: 'list', id: 'versions' }, ...(page?.versions ?? []).map(itemOf)), fault,
+    ...(page?.next ? ['For older versions, choose Trash, and then An earlier time.'] : [])]);
 }
 
 /**
@@ -125,7 +133,7 @@ function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeM
   () => call('_set_history', { bucket, normal: true, as_of: timeMs }).then(() => reload(false)));
   return [make('p', {}, `${many(files, 'file')} were replaced or removed after ${moment(timeMs)}${retention.byText(by)}. If you did not mean that, stop the program that writes here, and undo it.`),
     ...by.filter((it) => it.revocable).map((it) => button(`Revoke ${it.text}…`, () => revoke(it))),
-    button('Undo…', () => undo.restore({ bucket, key: '' }, before), 'strong'),
+    button('Undo', () => undo.restore({ bucket, key: '' }, before), 'strong'),
     !isBackup && button('Show them as they were', () => go(before)),
     owner.rules() && button('I meant that…', accept), owner.rules() && button('This is normal…', acceptAll)];
 }
@@ -142,33 +150,43 @@ const showNormal = ({ name: bucket, normal }) => ask('Warn about these changes a
 /**
  * Shows the buttons and notices for the past of a folder.
  * @param {Place} folder
- * @param {boolean} isBackup Its parts are not shown, so it has only a way to undo their loss.
+ * @param {{isBackup: boolean, isRemoved?: boolean}} kind The parts of a backup are not shown, so it has only a way to undo their loss.
  */
-export function show(folder, isBackup) {
+export function show(folder, { isBackup, isRemoved }) {
   const { bucket } = folder;
   const history = retention.of(bucket);
-  const { isTrash, timeMs } = past;
-  const configure = () => retention.configure(bucket, () => reload(false));
-  render(byId('file-past'), [folder, past, history?.oldest_ms, owner.rules(), isBackup], () => (bucket === '' ? [] : [
-    ...!history || isShown() ? [] : !isBackup ? [button('History', () => go({ isTrash: true }))]
-      : [button('Undo damage…', () => pickTime(history, { title: 'When was the backup last intact?', word: 'Continue', takesEarlier: true }, (time) => { undo.restore(folder, time); })),
-        ...owner.rules() ? [button('How long to keep…', configure), button('Empty the history…', () => undo.purge(bucket))] : []],
-    !history && owner.rules() && button('Keep history…', configure),
-  ]));
+  /** @param {string} [style] */
+  const settings = (style) => (history && owner.rules() ? [button('Trash settings…', () => retention.configure(retention.of(bucket) ?? history, () => reload(false)), style),
+    button('Empty the trash…', () => undo.purge(bucket), style)] : []);
+  byId('file-trash').hidden = bucket === '' || isShown() || isBackup || !(history || retention.isAwaited());
+  byId('file-trash').onclick = () => (history ? go({ isTrash: true }) : reveal('Trash', [retention.NOT_YET]));
+  render(byId('file-past'), [folder, history?.oldest_ms, owner.rules(), isBackup], () => (history && isBackup ? [
+    button('Undo damage…', () => pickTime(history, { title: 'When was the backup last intact?', word: 'Continue', takesEarlier: true }, (time) => { undo.restore(folder, time); })),
+    ...settings()] : []));
   const warnings = history?.warnings ?? [];
   byId('file-notice').hidden = !isShown() && warnings.length === 0;
-  render(byId('file-notice'), [folder, past, warnings, history?.normal, owner.rules(), isBackup], () => {
+  render(byId('file-notice'), [folder, past, warnings, history?.normal, history?.keep_s, owner.rules(), isBackup, isRemoved], () => {
     if (isShown()) {
-      return [make('p', {}, isTrash ? 'These files were removed. A moved file leaves its old name here. For a replaced file, choose History in its own menu.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
+      return [make('p', {}, isRemoved ? 'This bucket was removed. ' : '', pastText(history)),
         past.isThinned && make('p', {}, undo.THINNED),
-        button('Restore all here…', () => restore(folder), 'strong'), button('Back to the current files', () => go({})),
-        make('div', { class: 'pager', id: 'history-actions' },
-          isTrash ? null : button('Removed files', () => go({ isTrash: true }), 'plain'),
+        button('Restore all here', () => restore(folder), 'strong'), !isRemoved && button('Back to the current files', () => go({})),
+        make('div', { class: 'pager', id: 'trash-actions' },
+          past.isTrash ? null : button('Trash', () => go({ isTrash: true }), 'plain'),
           history ? button('An earlier time…', () => pickTime(history), 'plain') : null, button('Hour by hour', () => showChanges(bucket), 'plain'),
           owner.rules() && history?.normal.length ? button('Normal changes…', () => showNormal(history), 'plain') : null,
-          ...owner.rules() ? [button('How long to keep…', configure, 'plain'), button('Empty the history…', () => undo.purge(bucket), 'plain')] : [])];
+          ...settings('plain'))];
     }
     return history ? [warnings.length > 1 && make('p', {}, 'Accept the changes that you meant, and undo the earliest of the others.'),
       ...warnings.flatMap((it) => noticeOf(history, it, isBackup))] : [];
   });
+}
+
+/**
+ * Describes the past that is shown.
+ * @param {import('./retention.js').History} [history]
+ */
+function pastText(history) {
+  if (!past.isTrash) return `These are the files as they were at ${moment(past.timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`;
+  if (!history?.keep_s) return 'This bucket keeps no trash. The owner can change that in Trash settings.';
+  return `The trash keeps removed files for ${retention.keepText(history.keep_s)}, and the old names of moved ones. For a replaced file, choose Versions in its menu.`;
 }

@@ -12,7 +12,8 @@ export async function hasContent(place, file, signal) {
   const ended = new AbortController();
   try {
     const response = await fetch(urlOf(place), { cache: 'no-store', signal: ended.signal });
-    const reader = response.ok ? response.body?.getReader() : undefined;
+    const size = Number(response.headers.get('Content-Length') ?? file.size);
+    const reader = response.ok && size === file.size ? response.body?.getReader() : undefined;
     for (let offset = 0; reader && !signal.aborted;) {
       const { value: stored } = await reader.read();
       if (!stored) return offset === file.size;

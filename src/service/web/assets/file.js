@@ -88,8 +88,8 @@ export function start() {
   };
   byId('file-back').onclick = () => turn(-1);
   byId('file-on').onclick = () => turn(1);
-  byId('file-remove').onclick = () => change.removeAll(selection());
-  byId('file-move').onclick = () => change.moveAll(folder, selection());
+  byId('file-remove').onclick = () => change.remove(selection());
+  byId('file-move').onclick = () => change.moveAll(selection(), folder.key);
   selectAll.onchange = () => select(shownRows(), selectAll.checked);
   let typing = 0;
   search.oninput = () => {
@@ -173,7 +173,8 @@ async function list() {
     if (mine !== loads) return;
     buckets = all;
     const found = folder.bucket === '' ? all.map(bucketRow).filter(matcher(text)) : [];
-    const repositoryOf = repository.finder(folder.bucket);
+    const isRemoved = currentBucket()?.isRemoved;
+    const repositoryOf = isRemoved ? async () => undefined : repository.finder(folder.bucket);
     const [above, own] = currentBucket() ? await Promise.all([folder.key, `${folder.key}config`].map(repositoryOf)) : [];
     if (mine !== loads) return;
     if (above !== undefined) return location.replace(`#/${routeOf({ ...folder, key: above })}`);
@@ -183,8 +184,9 @@ async function list() {
     isBackup = own !== undefined || isEmptied;
     say(byId('file-backup-text'), isEmptied ? 'The files of this backup were removed. Undo damage brings them back.' : 'This is a backup. Open it with its password to see its days and files.');
     byId('file-open').hidden = isEmptied;
-    if (isBackup) earlier.leave();
-    for await (const page of currentBucket() ? rowsOf(folder, text, earlier.current()) : []) {
+    if (isBackup || !currentBucket()) earlier.leave();
+    else if (isRemoved) earlier.enter();
+    for await (const page of currentBucket() && !(isBackup && isRemoved) ? rowsOf(folder, text, earlier.current()) : []) {
       const owners = await Promise.all(page.map((it) => repositoryOf(it.place.key)));
       if (mine !== loads) return;
       found.push(...page.filter((_, at) => owners[at] === undefined));
@@ -200,7 +202,9 @@ async function list() {
     showRows();
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    if (mine === loads) report('file-fault', error.message);
+    if (mine !== loads) return;
+    report('file-fault', error.message);
+    if (!isComplete) say(byId('file-range'), '');
   } finally {
     if (mine === loads) {
       byId('files').removeAttribute('aria-busy');
@@ -216,7 +220,7 @@ async function list() {
  * @returns {Promise<Bucket[]>}
  */
 async function removedBuckets(existing) {
-  const names = retention.all().map((it) => it.name).filter((name) => !existing.some((it) => it.name === name));
+  const names = retention.all().filter((it) => it.keep_s > 0).map((it) => it.name).filter((name) => !existing.some((it) => it.name === name));
   const pages = await Promise.all(names.map((bucket) => call('_list_versions', { bucket, removed: true, limit: 1 }).catch(() => null)));
   return names.filter((_, at) => pages[at]?.versions.length).map((name) => ({ name, public: false, isRemoved: true }));
 }
@@ -264,10 +268,10 @@ function showControls() {
   const isKeyed = !owner.isOpen();
   byId('file-new-bucket').hidden = !owner.storesFiles() || folder.bucket !== '';
   for (const id of ['file-upload', 'file-upload-folder', 'file-new-folder']) byId(id).hidden = !mayUpload();
-  byId('file-public').hidden = !bucket || folder.key !== '' || !owner.rules() || !isKeyed;
+  byId('file-public').hidden = !bucket || bucket.isRemoved === true || folder.key !== '' || !owner.rules() || !isKeyed;
   say(byId('file-public'), bucket?.public ? 'Make private…' : 'Make public…');
   byId('file-drive').hidden = isKeyed ? !owner.rules() : !owner.storesFiles();
-  byId('file-more').hidden = !bucket || !owner.storesFiles();
+  byId('file-more').hidden = !bucket || !owner.storesFiles() || earlier.isShown();
   byId('file-layout').hidden = !bucket;
   byId('file-visitor').hidden = owner.storesFiles() || bucket !== undefined;
   byId('file-access').hidden = !bucket?.public;
@@ -275,7 +279,7 @@ function showControls() {
   say(byId('file-time'), earlier.current().isTrash ? 'Removed' : 'Modified');
   byId('file-backup').hidden = !isBackup;
   byId('file-filter').hidden = isBackup && !rows?.length && !searched;
-  earlier.show(bucket ? folder : { bucket: '', key: '' }, isBackup);
+  earlier.show(bucket ? folder : { bucket: '', key: '' }, { isBackup, isRemoved: bucket?.isRemoved });
 }
 
 function crumbs() {
@@ -321,8 +325,7 @@ function showRows() {
 function emptyText() {
   if (isBackup) return '';
   if (searched) return folder.bucket === '' ? 'No bucket has this name. Open one to search its files.' : 'No name here has this text.';
-  if (earlier.isShown()) return earlier.current().isTrash ? 'Nothing was removed from here.' : 'Nothing was stored here then.';
-  if (currentBucket()?.isRemoved) return 'This bucket was removed. Its files are in its History.';
+  if (earlier.isShown()) return earlier.current().isTrash ? 'The trash has nothing from here.' : 'Nothing was stored here then.';
   if (currentBucket()) return `Nothing is stored here.${mayUpload() ? ' Drop files or folders on this page, or choose Upload files.' : ''}`;
   if (!owner.storesFiles()) return '';
   return folder.bucket === '' ? 'No files are stored yet. Choose New bucket to make a place for photos, recordings or backups.'

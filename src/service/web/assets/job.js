@@ -10,6 +10,8 @@ import { button, byId } from './dom.js';
  * @property {(text: string, share?: number) => void} report Shows the progress; `share` is 0 to 1.
  */
 
+/** @typedef {string | [text: string, ...import('./dom.js').Action[]]} Outcome A sentence, with buttons that take the change back. */
+
 let running = 0;
 /** @type {() => void} */
 let onEnd = () => {};
@@ -20,10 +22,20 @@ export function start(reload) {
   addEventListener('beforeunload', (event) => running > 0 && event.preventDefault());
 }
 
+/** @param {Outcome} outcome */
+export function announce(outcome) {
+  const [text, ...actions] = typeof outcome === 'string' ? [outcome] : outcome;
+  say(byId('file-done'), text);
+  byId('file-done').append(...actions.map(([label, action]) => button(label, () => {
+    byId('file-path').focus({ preventScroll: true });
+    action();
+  }, 'plain')));
+}
+
 /**
  * Runs a job. If it fails, its row stays until the user dismisses it.
  * @param {string} title
- * @param {(job: Job) => Promise<string>} work Returns a sentence that describes the outcome.
+ * @param {(job: Job) => Promise<Outcome>} work
  */
 export async function run(title, work) {
   const controller = new AbortController();
@@ -39,7 +51,7 @@ export async function run(title, work) {
   say(byId('file-done'), '');
   running += 1;
   try {
-    say(byId('file-done'), await work({
+    announce(await work({
       signal: controller.signal,
       report(text, share) {
         say(detail, text);

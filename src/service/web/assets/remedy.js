@@ -53,18 +53,21 @@ const remove = ({ node, subject }) => (node ? [[`Remove ${named(subject)}…`, (
 /** @type {(alert: Alert) => Action[]} */
 const revoke = ({ subject: name }) => [show('access'), confirmed('Revoke', `The token ${name} stops working.`, () => call('_revoke_token', { name }))];
 
+/** @param {string} bucket */
+function emptyTrash(bucket) {
+  router.go('files');
+  purge(bucket);
+}
+
 async function chooseTrash() {
   await retention.load();
   const names = [...retention.all()].sort((a, b) => b.bytes - a.bytes).map((it) => it.name);
-  if (names.length === 0) return ask('No bucket has a history', ['Remove files to make room.'], 'Show files', async () => router.go('files'));
+  if (names.length === 0) return ask('No bucket has a trash', ['Remove files to make room.'], 'Show files', async () => router.go('files'));
   return edit({
-    title: 'Empty a history',
+    title: 'Empty a trash',
     word: 'Count the files',
     fields: [{ name: 'bucket', label: 'Bucket', value: names[0], options: names.map((it) => [it, `${it} (${bytes(retention.of(it)?.bytes ?? 0)} at the last count)`]) }],
-    async submit({ bucket }) {
-      router.go('files');
-      purge(bucket);
-    },
+    submit: async ({ bucket }) => emptyTrash(bucket),
   });
 }
 
@@ -101,7 +104,7 @@ const meetRing = ({ subject, details: { address, join } = {} }) => [
   confirmed('Keep them apart', 'This ring no longer reports the other rings that it sees now. They share no data.', () => call('_keep_apart', {}))];
 
 /** @type {(alert: Alert) => Action[]} */
-const makeRoom = (alert) => [largerDisk(alert), show('files'), ['Empty a history…', chooseTrash], ...space.remedies()];
+const makeRoom = (alert) => [largerDisk(alert), show('files'), ['Empty a trash…', chooseTrash], ...space.remedies()];
 
 /** @type {(label: string, work: (board: {hash: string, name: string, alive: boolean}) => unknown) => (alert: Alert) => Action[]} */
 const onBoard = (label, work) => ({ node, subject }) => [
@@ -139,6 +142,7 @@ const REMEDIES = {
   use_disk: onBoard('Erase and use…', (it) => machine.useSpareDisk(it)),
   give_disk: (it) => [giveDisk(it), show('files'), ...space.remedies()],
   make_room: makeRoom,
+  limit_trash: ({ subject }) => [['Empty its trash…', () => emptyTrash(subject)], ['Keep no trash there…', () => retention.keepNone(subject)]],
   check_files: () => [show('files'), dismiss('records')],
   check_now: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('_check_data', { action: 'scrub' }))],
   show_damaged: () => [['Show them', () => router.go('boards')], dismiss('files')],

@@ -21,7 +21,7 @@ export async function isRestic(bucket, folder = '', past = {}) {
 }
 
 /**
- * Returns whether the history has the key files of a repository that was removed from a folder.
+ * Returns whether the trash has the key files of a repository that was removed from a folder.
  * @param {string} bucket
  * @param {string} [folder]
  */

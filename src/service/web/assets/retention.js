@@ -1,8 +1,8 @@
-// Which buckets keep their removed and replaced files, and the dialogs that change that.
+// How long the trash of each bucket keeps removed and replaced files, and the dialogs that change that.
 
 import { Failure, call, poll } from './wire.js';
 import { bytes, duration, many } from './word.js';
-import { choose, edit } from './dialog.js';
+import { ask, choose, edit } from './dialog.js';
 import * as owner from './owner.js';
 
 /**
@@ -28,8 +28,10 @@ import * as owner from './owner.js';
 
 const DAY_S = 86400;
 const KEEP_S = 30 * DAY_S;
-export const UPGRADE = 'Afterwards, the boards cannot go back to an old version of roundel that lacks it.';
-/** @type {?{raised: boolean, default_keep_s: ?number, buckets: History[]}} Null for a reader who may not write. */
+const FIRST_COUNT_MS_MAX = 5000;
+export const NOT_YET = 'This bucket has no trash yet. It gets one by itself once every board is updated.';
+export const UNANSWERED = 'Much of this bucket has changed, and its trash may hold the only good files. Undo or accept that change under Files first.';
+/** @type {?{raised: boolean, buckets: History[]}} Null for a reader who may not write. */
 let state = null;
 
 export async function load() {
@@ -54,96 +56,78 @@ export async function count(bucket, signal) {
 export const all = () => state?.buckets ?? [];
 /** @param {string} bucket */
 export const of = (bucket) => all().find((it) => it.name === bucket);
-/** Returns whether any bucket keeps old files, or will when it is created. */
-export const isUsed = () => Boolean(state?.default_keep_s) || all().some((it) => it.keep_s > 0);
+/** Returns whether the ring is still being updated from a release without a trash. */
+export const isAwaited = () => state?.raised === false;
 
 /** @param {number} seconds */
-const keepText = (seconds) => (seconds % DAY_S ? duration(seconds * 1000) : many(seconds / DAY_S, 'day'));
+export const keepText = (seconds) => (seconds % DAY_S ? duration(seconds * 1000) : many(seconds / DAY_S, 'day'));
 
 /**
- * Returns the sentence that ends the question whether to remove files.
+ * Returns how long a file that is removed or replaced now stays in the trash, such as `30 days`. It is empty unless the board confirms it.
  * @param {string} bucket
  */
-export function consequence(bucket) {
-  const seconds = of(bucket)?.keep_s;
-  return seconds ? `You can restore from the history for ${keepText(seconds)}.` : 'This cannot be undone.';
+export async function keepTime(bucket) {
+  try {
+    /** @type {History | undefined} */
+    let history = (await call('_get_history', { bucket })).buckets[0];
+    // A trash covers the older files only after its first count.
+    if (history?.keep_s && !history.protected) [history] = (await count(bucket, AbortSignal.timeout(FIRST_COUNT_MS_MAX))).buckets;
+    return history?.keep_s && history.protected ? keepText(history.keep_s) : '';
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    return '';
+  }
+}
+
+/** Returns the sentence that ends a question whether to remove or replace files without a trash. */
+export const finality = () => `This cannot be undone.${isAwaited() ? ` ${NOT_YET}` : ''}`;
+
+/**
+ * Refuses to shorten a trash while its bucket has an unanswered warning.
+ * @param {string} bucket
+ */
+async function checkNoWarning(bucket) {
+  if ((await count(bucket, AbortSignal.timeout(60000))).buckets[0].warning) throw new Failure(UNANSWERED);
 }
 
 /**
- * Returns the field with which a new bucket gets history.
- * @param {boolean} [isProposed] By default, history is proposed if it needs no upgrade.
- * @returns {import('./dialog.js').Field}
- */
-export const keepField = (isProposed = state?.raised) => ({
-  name: 'keep',
-  label: 'Removed and replaced files',
-  value: isProposed ? String(KEEP_S) : '0',
-  options: [['0', 'Are gone at once'], [String(KEEP_S), 'Can be restored for 30 days']],
-  hint: state?.raised ? undefined : `Restoring needs history. ${UPGRADE}`,
-  when: ({ bucket }) => owner.rules() && !state?.default_keep_s && !of(bucket),
-});
-
-/**
- * Carries out the choice in that field, once the bucket exists.
- * @param {import('./dialog.js').Values} values
- */
-export async function apply(values) {
-  if (keepField().when?.(values) && values.keep !== '0') await call('_set_history', { bucket: values.bucket, keep_s: Number(values.keep) });
-}
-
-/**
- * @param {string} bucket
+ * @param {History} old
  * @param {() => unknown} onChange
  */
-export function configure(bucket, onChange) {
-  const old = of(bucket);
-  const choices = [...new Set([7 * DAY_S, KEEP_S, 90 * DAY_S, 365 * DAY_S, old?.keep_s || KEEP_S])].sort((a, b) => a - b);
-  const room = old?.protected ? `At the last count, ${many(old.versions, 'old version')} took ${bytes(old.bytes)}.` : 'They take room until then.';
+export function configure(old, onChange) {
+  const { name: bucket } = old;
+  const choices = [...new Set([7 * DAY_S, KEEP_S, 90 * DAY_S, 365 * DAY_S, old.keep_s || KEEP_S])].sort((a, b) => a - b);
+  const room = old.protected ? `At the last count, ${many(old.versions, 'old version')} took ${bytes(old.bytes)}.` : 'They take room until then.';
   edit({
-    title: `History of ${bucket}`,
-    word: old ? 'Save' : 'Switch on',
+    title: `Trash settings of ${bucket}`,
     fields: [{
       name: 'keep',
       label: 'Keep removed and replaced files',
-      value: String(old?.keep_s ?? KEEP_S),
-      options: [...choices.map((it) => [String(it), `For ${keepText(it)}`]), ...(old ? [['0', 'Not at all']] : [])],
-      hint: `${room} A program’s key or token cannot drop them.${state?.raised ? '' : ` ${UPGRADE}`}`,
-    }, { name: 'warn', label: 'Warn me when much of this bucket changes at once', type: 'checkbox', value: old?.warn ?? true }],
+      value: String(old.keep_s),
+      options: [...choices.map((it) => [String(it), `For ${keepText(it)}`]), ['0', 'Not at all']],
+      hint: `${room} A program’s key or token cannot drop them.`,
+    }, { name: 'warn', label: 'Warn me when much of this bucket changes at once', type: 'checkbox', value: old.warn }],
     async submit({ keep, warn }) {
-      const isShorter = Number(keep) < (old?.keep_s ?? 0);
-      if (isShorter && (await count(bucket, AbortSignal.timeout(60000))).buckets[0].warning) {
-        throw new Failure('Much of this bucket has changed, and its history may hold the only good files. Undo or accept that change first.');
+      // A time that the owner has left as it was is no choice of theirs.
+      const seconds = Number(keep) === old.keep_s ? undefined : Number(keep);
+      if (seconds !== undefined && seconds < (of(bucket) ?? old).keep_s) {
+        await checkNoWarning(bucket);
+        if (!await confirmShorter()) return;
       }
-      if (isShorter && !await choose('Keep them for a shorter time?', ['Older versions are dropped for good.'], 'Remove')) return;
-      await call('_set_history', { bucket, keep_s: Number(keep), warn });
+      await call('_set_history', { bucket, keep_s: seconds, warn });
       await onChange();
     },
   });
 }
 
-/**
- * Offers history for all buckets, in the guided set-up.
- * @param {() => unknown} onChange
- */
-export function recommend(onChange) {
-  edit({
-    title: 'Keep removed files for 30 days',
-    word: 'Switch on',
-    fields: [{
-      name: 'scope',
-      label: 'For',
-      options: [['all', 'All files, now and later'], ['new', 'Only buckets that are created later']],
-      hint: `Removed and replaced files then take room for 30 days. For a recorder that makes room by deleting, switch it off under Files. ${state?.raised ? '' : UPGRADE}`,
-    }],
-    async submit({ scope }) {
-      await call('_set_history', { default: true, keep_s: KEEP_S });
-      for (const { name } of scope === 'all' ? (await call('_list_objects', {})).buckets : []) {
-        if (!of(name)) await call('_set_history', { bucket: name, keep_s: KEEP_S });
-      }
-      await onChange();
-    },
+export const confirmShorter = () => choose('Keep them for a shorter time?', ['Older versions are dropped for good.'], 'Remove');
+
+/** @param {string} bucket */
+export const keepNone = (bucket) => ask(`Keep no trash in ${bucket}?`,
+  ['The files in its trash are dropped for good. From then on, a file that is removed or replaced there cannot be restored.'], 'Keep no trash', async () => {
+    await checkNoWarning(bucket);
+    await call('_set_history', { bucket, keep_s: 0 });
   });
-}
 
 /** @param {Author[]} authors */
 export const byText = (authors) => (authors.length ? ` by ${authors.map((it) => it.text).join(' and ')}` : '');

@@ -34,14 +34,15 @@ export function rowOf(row, { isTile, mayChange, onSelect, onView }) {
   const actions = [
     (isFile || !isPast) && make('a', { href: isFile ? urlOf(place, true) : zipUrlOf(place, []), download: '', 'aria-label': `Download ${text}` }, 'Download'),
     isFile && owner.storesFiles() && !isPast && act('Share link', change.share),
-    isFile && retention.of(place.bucket) && act('History', earlier.showVersions),
+    isFile && retention.of(place.bucket) && act('Versions', earlier.showVersions),
     isPast && act('Restore', (it) => earlier.restore(it)),
-    kind !== 'bucket' && mayChange && act('Rename', isFile ? change.renameFile : change.renameFolder),
-    mayChange && act('Remove', isFile ? change.removeFile : change.removeFolder),
+    kind !== 'bucket' && mayChange && act('Rename', () => change.rename(row)),
+    kind !== 'bucket' && mayChange && act('Move', () => change.moveAll([row])),
+    mayChange && act('Remove', () => change.remove([row])),
   ];
   const box = kind === 'bucket' || isPast ? null : make('input', { type: 'checkbox', 'aria-label': `Select ${text}` });
   box?.addEventListener('change', () => onSelect(box.checked));
-  return tableRow(row, { isTile, box, onView, route: routeOf(place), actions: row.tag === 'Removed' ? [] : actions });
+  return tableRow(row, { isTile, box, onView, route: routeOf(place), actions: row.tag === 'Removed' ? [act('Restore', earlier.restore)] : actions });
 }
 
 /**

@@ -3,7 +3,7 @@
 import { call } from './wire.js';
 import { duration, keyText } from './word.js';
 import { ask, edit } from './dialog.js';
-import { UPGRADE } from './retention.js';
+import { confirmShorter } from './retention.js';
 import { positive } from './site-form.js';
 import * as inventory from './inventory.js';
 
@@ -61,10 +61,12 @@ export function keep(site, share, copy) {
     fields: [
       { name: 'max', label: 'Size limit, in GB', value: copy && copy.max_bytes / GIGABYTE, hint: 'Copying pauses at this size, or when the disks are nine tenths full. Old files count too.' },
       { name: 'days', label: 'Days to keep removed and replaced files', value: copy?.keep_days ?? 30,
-        hint: copy?.earlier_ring && share !== EVERYTHING ? `Saving also continues this copy, now that ${site} is a new ring.` : copy ? undefined : `They are kept as history. ${UPGRADE}` }],
-    submit: ({ max, days }) => call('_set_copy', {
-      site, share, max_bytes: Math.round(positive(max, 'the size limit') * GIGABYTE), keep_days: Math.round(positive(days, 'the days')), history: copy ? undefined : true,
-    }),
+        hint: copy?.earlier_ring && share !== EVERYTHING ? `Saving also continues this copy, now that ${site} is a new ring.` : undefined }],
+    async submit({ max, days }) {
+      const limits = { max_bytes: Math.round(positive(max, 'the size limit') * GIGABYTE), keep_days: Math.round(positive(days, 'the days')) };
+      if (copy && limits.keep_days < copy.keep_days && !await confirmShorter()) return;
+      await call('_set_copy', { site, share, ...limits, history: copy ? undefined : true });
+    },
   });
 }
 

@@ -119,7 +119,7 @@ function show() {
       make('progress', { value: now.bytes / (now.bytes + roomBytes()) || 0, 'aria-label': 'Space used by files' }),
       ...(now.under_replicated_bytes > 0 && !isLagging ? [make('p', { id: 'space-replicas' }, describeReplicas(now))] : []),
       make('p', { class: 'quiet' }, 'Removed files count until their space is freed.'),
-      ...(now.history_bytes ? [make('p', { id: 'space-history' }, `Removed and replaced files take ${bytes(now.history_bytes)} in the history, as of the last hourly count.`)] : []),
+      ...(now.history_bytes ? [make('p', { id: 'space-history' }, `Removed and replaced files take ${bytes(now.history_bytes)} in the trash, as of the last hourly count.`)] : []),
       ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
         ...(owner.storesFiles() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
       ...now.damaged_buckets.map((name) => make('p', {}, `The bucket ${name} has damaged files.`)),

@@ -1,4 +1,4 @@
-// Restores files from a bucket's history, and drops old versions. Both show first what they will do.
+// Restores files from a bucket's trash, and empties it. A restore asks only if it has a choice to offer, or no trash for what it replaces.
 
 import { Failure, call } from './wire.js';
 import { bytes, keyText, many, moment } from './word.js';
@@ -10,7 +10,8 @@ import * as retention from './retention.js';
 
 /** @typedef {Record<string, number>} Sums */
 
-export const THINNED = 'Some file was written so often in that hour that its version of this time may be gone, and you get an earlier one. See its History.';
+export const THINNED = 'Some file was written so often in that hour that its version of this time may be gone, and you get an earlier one. See its Versions.';
+const KEPT = 'The replaced content stays in Versions.';
 const [WITH_ALL, WITH_REMOVAL] = ['Restore those too', 'Restore, and remove newer files'];
 
 /**
@@ -39,16 +40,16 @@ async function repeat(method, params, signal, onStep) {
  * @param {Sums} sums
  */
 const leftOut = ({ renamed, temporary, earlier, later, thinned, others }) => [
-  others && `Left out: ${many(others, 'file')} that another key has replaced or removed since. See the History.`,
-  renamed && `Left out: ${many(renamed, 'file')} with the same content as a newer file, as after a rename. See the History.`,
-  temporary && `Left out: ${many(temporary, 'file')} named like a lock or a temporary file. See the History.`,
+  others && `Left out: ${many(others, 'file')} that another key has replaced or removed since. See their Versions, or the trash.`,
+  renamed && `Left out: ${many(renamed, 'file')} with the same content as a newer file, as after a rename. See the trash.`,
+  temporary && `Left out: ${many(temporary, 'file')} named like a lock or a temporary file. See the trash.`,
   earlier && `Left out: ${many(earlier, 'file')} replaced or removed in the two weeks before that time. See Hour by hour.`,
   later && `Left out: ${many(later, 'file')} written after that time, and then replaced or removed. See Hour by hour.`,
   thinned && THINNED,
 ].filter(Boolean).map(String);
 
 /**
- * Restores a file or a folder from the history or from a time.
+ * Restores a file or a folder from the trash or from a time.
  * @param {import('./object.js').Place} place
  * @param {{timeMs?: number, isPartial?: boolean}} past
  */
@@ -65,16 +66,43 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
   const { restored, reverted, newer } = plan;
   const other = newer && !isPartial ? WITH_REMOVAL : (plan.renamed + plan.temporary && WITH_ALL) || undefined;
   if (restored + reverted === 0 && !other) return [timeMs ? 'Nothing has changed here since then.' : 'Nothing was removed here.', ...leftOut(plan)].join(' ');
+  const isSafe = !(reverted || other === WITH_REMOVAL) || Boolean(await retention.keepTime(place.bucket));
   const texts = [next && `Much was changed again after ${moment(next.time_ms)}. If only that was not meant, cancel, and undo that warning.`,
     by && `Only the changes${by} are undone. The files of others stay.`,
     restored && `This brings back ${many(restored, 'removed file')}.`,
-    reverted && `It gives ${many(reverted, 'file')} the content of ${moment(timeMs)}. The present content stays in the history.`,
-    newer && `Restore keeps ${many(newer, 'newer file')}.${other === WITH_REMOVAL ? ' After an attack, remove such files.' : ''}`];
-  const answer = !signal.aborted && await choose(`Restore ${titleOf(place)}?`, [...texts.filter(Boolean).map(String), ...leftOut(plan)], 'Restore', other);
+    reverted && `It gives ${many(reverted, 'file')} the content of ${moment(timeMs)}.${isSafe ? ` ${KEPT}` : ''}`,
+    newer && `Restore keeps ${many(newer, 'newer file')}.${other === WITH_REMOVAL ? ' After an attack, remove such files.' : ''}`,
+    !isSafe && retention.finality()];
+  const answer = !signal.aborted && (isSafe && !other && !next ? 'Restore'
+    : await choose(`Restore ${titleOf(place)}?`, [...texts.filter(Boolean).map(String), ...leftOut(plan)], 'Restore', other));
   if (!answer) return '';
   const describe = (/** @type {Sums} */ it) => `${many(it.restored + it.reverted, 'file')} restored`;
   const done = await repeat('_undo_objects', { ...params, all: answer === WITH_ALL, remove_new: answer === WITH_REMOVAL }, signal, (it) => report(`${describe(it)} …`));
-  return [`${signal.aborted ? 'Cancelled: ' : ''}${describe(done)}.`, ...leftOut(done)].join(' ');
+  return [`${signal.aborted ? 'Cancelled: ' : ''}${describe(done)}${by && `, which undoes the changes${by}`}.`, ...isSafe && done.reverted ? [KEPT] : [], ...leftOut(done)].join(' ');
+});
+
+/** @type {(bucket: string, version: {key: string, version: string}) => Promise<unknown>} */
+export const restoreVersion = (bucket, { key, version }) => call('_copy_object', { bucket, key, version, to: `${bucket}/${key}` });
+
+/**
+ * Takes back the removal or replacement of exactly these files. An undo of their folder would also bring back earlier ones.
+ * @param {string} bucket
+ * @param {string[]} keys
+ */
+export const takeBack = (bucket, keys) => run(`Restore in ${bucket}`, async ({ signal, report }) => {
+  let done = 0;
+  // The bucket may have been removed with its files.
+  await call('_set_bucket', { bucket });
+  await each(keys, 4, signal, async (key) => {
+    /** @type {{versions: {key: string, version: string, current: boolean, size: ?number}[]}} A new file, a removal, and the wanted one. */
+    const { versions } = await call('_list_versions', { bucket, key, limit: 3 });
+    const last = versions.find((it) => !it.current && it.size !== null);
+    if (!last) throw new Failure(`${titleOf({ bucket, key })} is no longer in the trash.`);
+    await restoreVersion(bucket, last);
+    if (!key.endsWith('/')) done += 1;
+    report(`${many(done, 'file')} restored …`);
+  });
+  return signal.aborted ? `Cancelled: ${many(done, 'file')} restored.` : `${done ? many(done, 'file') : 'The folder is'} restored.`;
 });
 
 /**
@@ -95,14 +123,14 @@ const wasBackup = async ({ bucket, key }, timeMs, isPartial) => await isRestic(b
  */
 async function restoreBackup(place, params, signal, report) {
   const since = params.as_of ? ` since ${moment(params.as_of)}` : '';
-  const texts = [`This brings back the parts of the backup that were removed or overwritten${since}. Nothing is removed, so newer days stay.`];
-  if (!await choose(`Undo the damage to ${titleOf(place)}?`, texts, 'Undo')) return '';
+  const texts = [`This brings back the parts of the backup that were removed or overwritten${since}. Nothing is removed, so newer days stay.`, retention.finality()];
+  if (!await retention.keepTime(place.bucket) && !await choose(`Undo the damage to ${titleOf(place)}?`, texts, 'Undo')) return '';
   const done = await repeat('_undo_objects', params, signal, (it) => report(`${many(it.restored + it.reverted, 'part')} …`));
   const later = params.as_of && done.later ? await restoreLaterParts(place, params.as_of, signal) : 0;
   const parts = done.restored + done.reverted + later;
-  // The history offers to drop an attacker's files only if the undo is the last change.
+  // The trash offers to drop an attacker's files only if the undo is the last change.
   if (await removeForeign(place, params.as_of ?? Infinity, signal) || later) await repeat('_undo_objects', params, signal);
-  return parts ? `${signal.aborted ? 'Cancelled: ' : ''}${many(parts, 'part')} came back. Open the backup, and check your files.` : `No part was removed or overwritten${since}.`;
+  return parts ? `${signal.aborted ? 'Cancelled: ' : ''}${many(parts, 'part')} came back, and newer days stay. Open the backup, and check your files.` : `No part was removed or overwritten${since}.`;
 }
 
 /**
@@ -128,7 +156,7 @@ async function restoreLaterParts({ bucket, key: prefix }, sinceMs, signal) {
     after = page.next ?? undefined;
   } while (after !== undefined && !signal.aborted);
   const lost = signal.aborted ? [] : [...parts.values()].flatMap(({ etag, first }) => (first && first.written_ms > sinceMs && first.etag !== etag ? [first] : []));
-  await each(lost, 4, signal, ({ key, version }) => call('_copy_object', { bucket, key, version, to: `${bucket}/${key}` }));
+  await each(lost, 4, signal, (it) => restoreVersion(bucket, it));
   return lost.length;
 }
 
@@ -178,12 +206,10 @@ async function chooseAmong(suspects) {
  * those that the undone change has written.
  * @param {string} bucket
  */
-export const purge = (bucket) => run(`Emptying the history of ${bucket}`, async ({ signal }) => {
+export const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({ signal }) => {
   const [history] = (await retention.count(bucket, signal)).buckets;
   const afterMs = history.unwanted_after_ms ?? undefined;
-  if (history.warning && !afterMs) {
-    throw new Failure('Much of this bucket has changed, and its history may hold the only good files. Undo or accept that change on the Overview first.');
-  }
+  if (history.warning && !afterMs) throw new Failure(retention.UNANSWERED);
   const isRisky = !afterMs && history.needed_until_ms !== null;
   const culprits = afterMs && await chooseCulprits(bucket, afterMs);
   if (culprits === '') return 'Nothing was dropped.';
@@ -193,10 +219,10 @@ export const purge = (bucket) => run(`Emptying the history of ${bucket}`, async 
     return `${many(sums.versions, 'old version')} (${bytes(sums.bytes)})${by}`;
   };
   const [amount, other] = [await walk({ count: true }), history.numbered && !afterMs ? 'Remove those too' : undefined];
-  const texts = [afterMs ? `This drops the old versions that were written after ${moment(afterMs)}, when the undone change began: ${amount}. Check your files first, and restore from the history whatever you stored since.`
+  const texts = [afterMs ? `This drops the old versions that were written after ${moment(afterMs)}, when the undone change began: ${amount}. Check your files first, and restore from the trash whatever you stored since.`
     : `This drops all removed and replaced files of the whole bucket: ${amount}.`,
   isRisky && `Your undo did not restore the files that were lost after ${moment(history.needed_until_ms)}. They would be gone for good.`,
   other && `S3 versioning keeps ${many(history.numbered, 'more version')} (${bytes(history.numbered_bytes)}) without a time limit.`, 'It cannot be undone.'];
-  const answer = !signal.aborted && await choose(`Empty the history of ${bucket}?`, texts.filter(Boolean).map(String), 'Remove', other);
+  const answer = !signal.aborted && await choose(`Empty the trash of ${bucket}?`, texts.filter(Boolean).map(String), 'Remove', other);
   return answer ? `Dropped ${await walk({ versions: answer === other })}. The room comes back within about 20 minutes.` : 'Nothing was dropped.';
 });
