@@ -31,8 +31,6 @@ pub fn click(browser: &Browser, text: &str) {
 
 /// Waits until the trash of a bucket covers all its files.
 pub fn wait_for_trash(browser: &Browser, bucket: &str) {
-    let settings = json!({"bucket": bucket, "keep_s": 30 * 86_400});
-    call(browser, "set_history", settings);
     until_true("the trash covers the files", DEADLINE, || {
         let state = call(browser, "get_history", json!([bucket]));
         state["buckets"][0]["protected"] == true
