@@ -94,6 +94,19 @@ fn bucket_that_is_made_with_a_board_offline_keeps_what_any_board_replaces() {
 }
 
 #[test]
+fn first_upload_after_a_power_cut_needs_no_third_board() {
+    run(1, 1, async {
+        add_ring(3).await;
+        assert!(put("photos/a", "one").await);
+        boards(0).into_iter().for_each(Board::kill);
+        (0..2).for_each(|it| board(it).start());
+        sleep(SECOND / 2).await;
+        assert!(put("papers/a", "one").await && put("photos/a", "two").await);
+        assert_eq!(row("papers").await["keep_s"], MONTH_S);
+    });
+}
+
+#[test]
 fn three_boards_of_five_take_uploads_and_keep_what_they_replace() {
     run(1, 1, async {
         add_ring(5).await;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply};
 use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::Key;
+use roundel_base::limit;
 use roundel_base::object::key;
 use roundel_base::pair::PairState;
 
@@ -19,6 +20,10 @@ use super::ServiceRing;
 
 /// A call waits this often, and this long each time, for one board of two to take over.
 const DECISION_POLLS: (u32, Duration) = (100, Duration::from_millis(200));
+
+/// A read is repeated for this long while replicas catch up. A board that has started waits two
+/// seconds for the members that stay offline.
+const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 
 /// What a reader accepts from this board alone when too few others answer.
 #[derive(Clone, Debug, Default)]
@@ -50,6 +55,12 @@ fn is_short_of_boards(result: &Result<Reply, CallError>) -> bool {
     }
 }
 
+/// Returns whether a read has failed although enough of its replicas are online.
+fn may_be_catching_up(result: &Result<Reply, CallError>) -> bool {
+    matches!(result, Err(CallError::Unavailable { acks, needed, absent, outcome: None, .. })
+        if acks < needed && needed + absent.len() <= limit::COPIES_MAX)
+}
+
 impl ServiceRing {
     /// Executes a call of a procedure on files.
     pub(super) async fn call_or_fall_back(&self, call: Call) -> Result<Reply, CallError> {
@@ -68,7 +79,16 @@ impl ServiceRing {
             }
             _ => None,
         };
+        let deadline = self.0.now().time + CATCH_UP_TIME;
         let mut result = self.0.board.call(call.clone()).await;
+        // Every upload reads the settings of its bucket, and the file that it replaces.
+        while may_be_catching_up(&result)
+            && self.0.now().time < deadline
+            && self.pair_state().await == Some(PairState::Ordinary)
+        {
+            self.0.sleep(DECISION_POLLS.1).await;
+            result = Box::pin(self.0.board.call(call.clone())).await;
+        }
         if is_short_of_boards(&result) && !matches!(call, Call::Check(_)) {
             result = Box::pin(self.repeat_when_decided(call))
                 .await
@@ -97,18 +117,20 @@ impl ServiceRing {
     async fn repeat_when_decided(&self, call: Call) -> Option<Result<Reply, CallError>> {
         let board = &self.0.board;
         for poll in 0..DECISION_POLLS.0 {
-            let Ok(Reply::Check(InternalReply::Pair(state))) =
-                board.call(Call::Check(InternalCall::Pair)).await
-            else {
-                break;
-            };
-            match state {
+            match self.pair_state().await? {
                 PairState::Deciding | PairState::Comparing => board.sleep(DECISION_POLLS.1).await,
                 PairState::Ordinary | PairState::Waiting { .. } if poll == 0 => break,
                 _ => return Some(board.call(call).await),
             }
         }
         None
+    }
+
+    async fn pair_state(&self) -> Option<PairState> {
+        match Box::pin(self.0.board.call(Call::Check(InternalCall::Pair))).await {
+            Ok(Reply::Check(InternalReply::Pair(state))) => Some(state),
+            _ => None,
+        }
     }
 
     async fn survivor_ms(&self) -> Option<u64> {
