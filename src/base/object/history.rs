@@ -61,6 +61,12 @@ pub fn object_of(key: &Key, value: &Value) -> Option<Option<Object>> {
     }
 }
 
+/// Returns whether a record is an entry that S3 clients cannot read as a version of its own.
+pub fn is_unnumbered(key: &Key, value: &Value) -> bool {
+    let is_null = || Entry::from_value(value).is_some_and(|it| !it.is_numbered);
+    key::rest(key, TRASH).is_some() || (key::rest(key, LOG).is_some() && is_null())
+}
+
 /// The id of a write: its timestamp and 8 bytes of its board. A later write has a greater id. The
 /// text form is 32 hex digits, inverted so that the newest sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

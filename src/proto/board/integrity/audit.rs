@@ -9,6 +9,9 @@
 //! makes the audit incomplete. An audit runs after a start, after a pass of the scrub, after damage
 //! on any board, and after a removal. It writes only if its result has changed.
 //!
+//! A removed or replaced file is not reported as lost. Replacing a damaged file is the remedy, and
+//! puts that file in the trash.
+//!
 //! An audit also runs while a member is offline, and finds the files that only that member may
 //! have. The ring removes it only if there are none, and `incomplete` keeps clients from them.
 
@@ -75,6 +78,7 @@ struct Block {
     key: Key,
     extent: Extent,
     file: (Key, Version),
+    is_old: bool,
     /// The bytes of the file that it holds.
     range: Range<u64>,
 }
@@ -83,6 +87,8 @@ struct Block {
 #[derive(Debug)]
 struct Rest {
     file: (Key, Version),
+    /// The record is an entry that only the owner's trash keeps, or the twin of a head.
+    is_old: bool,
     part: Part,
     /// The position of the part in the file, and of the next block in the part.
     start: u64,
@@ -242,10 +248,12 @@ impl Audit {
             if let (Some(name), Some(_)) = (key::rest(&key, key::OBJECTS), &record.value) {
                 walk.gaps.note_file(name);
             }
+            let is_old = (record.value.as_ref()).is_some_and(|it| history::is_unnumbered(&key, it));
             let mut start = 0_u64;
             for part in object.iter().flatten().flat_map(|it| it.content.parts()) {
                 walk.parts.push_back(Rest {
                     file: (key.clone(), record.version),
+                    is_old,
                     part: *part,
                     start,
                     offset: 0,
@@ -292,6 +300,7 @@ impl Audit {
                 walk.gaps.add(name, block.extent);
                 walk.is_incomplete |= is_unknown;
                 match !is_unknown || self.lost.has(name) {
+                    true if block.is_old => {}
                     true => walk.add_loss(name, &block),
                     false => {
                         walk.lacks_blocks |= is_missing_here;
@@ -322,6 +331,7 @@ impl Audit {
                 key,
                 extent: rest.part.extent,
                 file: rest.file.clone(),
+                is_old: rest.is_old,
                 range: rest.start.saturating_add(rest.offset)..rest.start.saturating_add(end),
             });
             rest.offset = end;
