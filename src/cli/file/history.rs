@@ -200,7 +200,8 @@ fn confirm_change(state: &Value, args: &Args, is_asked: bool) -> Result<(), Fail
             format_keep(keep_s)
         ))?;
     }
-    if is_shorter(state, args) && !args.yes {
+    // A script that sets up a bucket makes the first choice, and has nobody to ask.
+    if is_shorter(state, args) && (is_asked || (!args.yes && row["chosen"] != false)) {
         ask("Keep old versions for a shorter time? Those that are older are dropped for good.")?;
     }
     if args.dismiss && args.as_of.is_none() && is_asked && warnings(row).len() > 1 {
