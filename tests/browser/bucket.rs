@@ -442,8 +442,8 @@ fn backup_can_be_saved_and_restored() {
             "the bad line",
             &format!("{status}.includes('Line 234 is not a valid item')"),
         );
-        choose("window.saved");
-        browser.wait("the question", "document.getElementById('sure').open");
+        choose("window.saved.replace('{\"key\":', '{\"ttl\":5,\"key\":')");
+        browser.wait_for_text("#sure", "are left out: ttl.");
         browser.click("#sure-go");
         browser.wait("the end", &format!("{status} === '231 items restored.'"));
         let value = |ring: &mut Ring, key: &str| ring.board(0).call("get", json!({ "key": key }));

@@ -10,6 +10,7 @@ import { bytes, find, many, say } from './word.js';
 const PAGE_ITEMS = 100;
 /** Items that are on their way to the ring at once. */
 const AT_ONCE = 8;
+const MEMBERS = ['key', 'value', 'value_base64', 'type', 'version', 'ttl_s', 'locked'];
 const done = find('backup-done');
 
 export function start() {
@@ -105,18 +106,20 @@ function contents(items, program) {
 async function read(file) {
   const text = await file.text();
   const items = [];
+  const unknown = new Set();
   let header = null;
   let trailer = null;
   for (const [at, line] of text.split(/\r?\n/).entries()) {
     const members = frameOf(line);
     if (members.backup === '1' && !header) header = members;
     else if (members.end) trailer = members;
-    else if (line.trim() !== '') items.push(paramsOf(line, at + 1, header ? ',"triggers":false' : ''));
+    else if (line.trim() !== '') items.push(paramsOf(line, at + 1, header ? ',"triggers":false' : '', unknown));
   }
   if (items.length === 0 && !header) throw new Failure(`${file.name} has no items in it. Choose a file that was saved here.`, 0);
   const program = header?.program ?? '{}';
   const texts = [`${file.name} has ${contents(items, program)}. What is stored under the `
     + 'same keys and names now is replaced by them; everything else stays.'];
+  if (unknown.size > 0) texts.push(`These members are unknown, and are left out: ${[...unknown].slice(0, 10).join(', ')}.`);
   if (header && trailer?.complete !== 'true') texts.push('This backup is incomplete: items may be missing.');
   ask('Restore this backup?', texts, 'Restore', () => store(items, program));
 }
@@ -154,10 +157,10 @@ async function define(program) {
 }
 
 /** What is asked of the ring for a line; values stay as they are written. */
-function paramsOf(line, number, more) {
+function paramsOf(line, number, more, unknown) {
   try {
     const item = membersOf(line);
-    JSON.parse(line);
+    for (const member of Object.keys(JSON.parse(line))) if (!MEMBERS.includes(member)) unknown.add(member);
     const name = item.value_base64 === undefined ? 'value' : 'value_base64';
     const expiry = item.ttl_s === undefined ? '' : `,"ttl_s":${item.ttl_s}`;
     const type = item.type === undefined ? '' : `,"type":${item.type}`;
