@@ -86,6 +86,11 @@ fn full_card_refuses_files_but_not_keys_and_deletes_bring_the_room_back() {
             let deleted = model.delete(client, Route::Files, &key);
             assert_eq!(deleted, Outcome::Acknowledged);
         }
+        let purged = board.call("purge_history", json!({"bucket": BUCKET, "force": true}));
+        assert_eq!(
+            purged.expect("a full card can purge")["versions"],
+            refused - 1
+        );
         let took = until_true("only file 0 has blocks", FREEING_TIME_MAX, || {
             block_files(&ring.cards[0].data()).len() <= 2
         });

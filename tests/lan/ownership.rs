@@ -244,7 +244,7 @@ fn board_that_cannot_rule_out_files_takes_in_no_visitor() {
     nodes[0].call("raise_ring", json!({})).unwrap();
     wait::until_true("it has the format for files", TIMEOUT, || {
         let format = fs::read_to_string(lab.directory().join("data1/store/format"));
-        format.is_ok_and(|it| it.contains('3'))
+        format.is_ok_and(|it| it.contains('4'))
     });
     nodes.iter_mut().for_each(|node| node.kill());
     // The other two may have stored files that this board has missed.

@@ -3,7 +3,7 @@
 //!
 //! A restart aborts the freeing of unused blocks. A long campaign therefore regularly lets the ring
 //! run until it frees blocks, and crashes it at that moment. At its end all files are deleted, and
-//! no block may be left.
+//! no block may be left. So its bucket has no trash, unlike that of a short one.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -243,7 +243,16 @@ pub fn run(boards: &mut dyn Boards, crashes: usize, what: &str) {
         compared_files: 0,
         compared_bytes: 0,
     };
-    on_own_thread(|| create_bucket(campaign.locations[0].enter()));
+    on_own_thread(|| {
+        let client = campaign.locations[0].enter();
+        if wait::is_long() {
+            wait::until("new buckets keep no trash", TIMEOUT, || {
+                let none = serde_json::json!({"default": true, "keep_s": 0});
+                (client.call("set_history", none)).map_err(|it| it.to_string())
+            });
+        }
+        create_bucket(client);
+    });
     let (start, mut freeings) = (Instant::now(), 0);
     for crash in 0..crashes {
         let awaits_freeing = (crash + 1) % CRASHES_PER_FREEING == 0;

@@ -29,11 +29,11 @@ const TYPES: [(&str, &str); 9] = [
         "accept_removals all before_change cached default degraded discard downgrade dry each \
          exact expired force history last local loop map_port nearby normal now old on parallel \
          partial paused public remove_new removed replace restore resume retry serve stop sweep \
-         triggers undo versions warn",
+         trash triggers undo versions warn",
     ),
     (
         "array",
-        "aliases carry devices elements else fields if leave_out methods routes then timers",
+        "aliases carry devices elements else fields if leave_out methods paths routes then timers",
     ),
     ("string array", "reach"),
     ("object", "headers"),

@@ -33,6 +33,7 @@ fn boto3_gets_the_answers_that_s3_gives() {
 fn huge_chunk_needs_flat_memory_and_unused_space_comes_back() {
     let lab = Site::lab("s3-space");
     let site = Site::start(&lab, "tombstone_age_s = 30");
+    site.run("roundel history --default --keep 0 --key cluster.key");
     site.run("check space store_files_that_stay");
     let before: Vec<_> = site.nodes.iter().map(peak_memory_bytes).collect();
     site.run("check space upload_one_chunk_of_100_mb");

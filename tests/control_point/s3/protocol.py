@@ -173,7 +173,6 @@ def unimplemented_features_answer_501_and_write_nothing() -> None:
         (S3.put_object, {**put, "WriteOffsetBytes": 4}),
         (S3.create_multipart_upload, {**plain, "ServerSideEncryption": "AES256"}),
         (S3.put_object_tagging, {**plain, "Tagging": tags}),
-        (S3.put_bucket_versioning, {"VersioningConfiguration": {"Status": "Enabled"}}),
         (S3.put_bucket_policy, {"Policy": "{}"}),
         (S3.put_bucket_lifecycle_configuration, {"LifecycleConfiguration": {"Rules": [rule]}}),
         (S3.delete_bucket_policy, {}),

@@ -22,8 +22,8 @@ fn every_file_comes_back_after_each_program_has_removed_or_overwritten_a_folder(
         s3_remove() { rclone sync empty "nas:$1/2026"; }
         drive_copy() { rclone mkdir "drive:$2"; rclone copy "$1" "drive:$2/2026"; }
         drive_remove() { test "$(status -X DELETE "$dav/$1/2026/")" = 204; }
-        files_copy() { files -T "$1/[1-10].jpg" "$plain/files/$2/2026/"; }
-        files_remove() { files -X DELETE "$plain/files/$1/2026/[1-10].jpg"; }
+        files_copy() { files -T "$1/[1-10].jpg" "$AWS_ENDPOINT_URL/files/$2/2026/"; }
+        files_remove() { files -X DELETE "$AWS_ENDPOINT_URL/files/$1/2026/[1-10].jpg"; }
         command_copy() { roundel cp -r "$1" "ring:$2/2026"; }
         command_remove() { roundel rm -r "ring:$1/2026"; }
 

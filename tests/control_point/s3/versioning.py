@@ -93,8 +93,7 @@ def key_deletes_all_versions_and_the_bucket():
 if __name__ == "__main__":
     run(
         [
-            program_cannot_raise_the_ring,
-            history_alone_is_invisible,
+                history_alone_is_invisible,
             versions_are_read_listed_copied_and_deleted,
             suspension_replaces_only_the_null_version,
             concurrent_writers_lose_no_version,

@@ -134,16 +134,12 @@ fn full_drive_refuses_uploads_keeps_its_files_and_lets_them_be_deleted() {
         crate::backup::roundel(board, &["status"]);
         connection.send_head("PUT /dav/box/a", &fields);
         assert_eq!(connection.read().status, 507);
-        expect(
-            board,
-            201,
-            "MOVE /dav/box/a",
-            &["Destination: /dav/box/b"],
-            b"",
-        );
-        assert_eq!(list(board, "/dav/box/"), ["b"]);
-        assert!(expect(board, 200, "GET /dav/box/b", &[], b"").body == old);
-        expect(board, 204, "DELETE /dav/box/b", &[], b"");
+        // The last room is for removals and the undo, so nothing may add a name.
+        let destination = ["Destination: /dav/box/b"];
+        expect(board, 507, "MOVE /dav/box/a", &destination, b"");
+        assert_eq!(list(board, "/dav/box/"), ["a"]);
+        assert!(expect(board, 200, "GET /dav/box/a", &[], b"").body == old);
+        expect(board, 204, "DELETE /dav/box/a", &[], b"");
         assert_eq!(list(board, "/dav/box/"), [""; 0]);
     });
 }

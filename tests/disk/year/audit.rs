@@ -203,6 +203,8 @@ impl Year<'_> {
         // This starts a cycle in place of the daily one, which finds what nobody has reported.
         self.house.command("cp laptop/photo ring:backup/garbage");
         self.house.command("rm ring:backup/garbage");
+        self.house
+            .command("history ring:backup --purge --force --yes");
         // History keeps an upload that was cut off between its log entry and its head.
         let kept = self
             .house

@@ -37,7 +37,7 @@ const FILE_ROUTES: [(&str, &str, Needs, u16); 14] = [
     ("GET", "/files/shown?zip=missing", Needs::Nothing, 404),
     ("GET", "/files/closed?zip=missing", Needs::Write, 404),
     ("GET", "/files/shown/a.jpg", Needs::Nothing, 200),
-    ("GET", "/files/shown/a.jpg?as_of=1s", Needs::Write, 400),
+    ("GET", "/files/shown/a.jpg?as_of=9d", Needs::Write, 400),
     ("GET", VERSION, Needs::Write, 404),
     ("PUT", "/files/shown/new", Needs::Write, 400),
     ("DELETE", "/files/shown/missing", Needs::Write, 404),
