@@ -72,11 +72,11 @@ fn bucket_that_is_made_with_a_board_offline_keeps_what_any_board_replaces() {
             sleep(SECOND * 60).await;
             assert_eq!(formats_4(), vec![true; size]);
             let absent = (size > 1).then(|| board(size - 1));
-            absent.map(Board::kill);
+            absent.into_iter().for_each(Board::kill);
             sleep(SECOND * 30).await;
             assert!(put("photos/a", "one").await, "{size}");
             assert!(put("photos/a", "two").await, "{size}");
-            absent.map(Board::start);
+            absent.into_iter().for_each(Board::start);
             for content in ["three", "four"] {
                 until("an upload", async || {
                     put("photos/a", content).await.then_some(())
