@@ -8,6 +8,7 @@ use roundel_base::call::{Call, LeaveMode, Reply};
 use roundel_base::id::Id;
 use roundel_base::internal::InternalCall;
 use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
+use roundel_base::object::history::Settings;
 
 use crate::contents::read_files;
 use crate::driver::World;
@@ -96,6 +97,34 @@ fn boards_that_were_tried_alone_join_with_their_keys_and_files() {
         confirm(&mut world, 2);
         assert_ne!(current_kid(&world, 2), kid);
     }
+}
+
+#[test]
+fn board_that_joins_brings_its_files_but_not_its_default_trash() {
+    let mut world = World::new(3);
+    world.partition(&[&[0, 1], &[2]]);
+    world.start_all();
+    world.run_for(SECOND * 6);
+    (0..20).for_each(|id| file::put(&mut world, 0, &format!("{id}"), (id, 9_000)).unwrap());
+    file::put(&mut world, 2, "clip", (20, 10)).unwrap();
+    let none = Settings {
+        keep_s: 0,
+        is_default: false,
+        ..Settings::DEFAULT
+    };
+    file::run(&mut world, 2, async move |it| {
+        it.set_history(None, none).await
+    })
+    .unwrap();
+    world.heal();
+    run_searches(&mut world, 3);
+    world.converge(&all(3), SECOND * 60);
+    for at in 0..3 {
+        let default = file::run(&mut world, at, async |it| it.default_history().await);
+        assert_eq!(default, Ok(Settings::DEFAULT));
+    }
+    let buckets = read_files(&mut world, 0).unwrap();
+    assert_eq!(buckets.values().flatten().count(), 21);
 }
 
 #[test]

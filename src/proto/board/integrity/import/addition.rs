@@ -3,7 +3,7 @@
 //!
 //! | The record is | The ring has | Result |
 //! |---|---|---|
-//! | a removal | anything | nothing |
+//! | a removal, or the default trash of new buckets | anything | nothing |
 //! | a key, a bucket or a file | a later removal | it is written again, just after that |
 //! | a key or a file | another value | the later one stays |
 //! | another own record | a value | that of the ring stays |
@@ -14,7 +14,7 @@ use crate::board::integrity::lookup::Answer;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Record};
 use roundel_base::merge;
-use roundel_base::object::history::{self, Head};
+use roundel_base::object::history::{self, BucketRecord, Head, Settings};
 use roundel_base::object::{Stored, key};
 use roundel_base::version::{Stamp, Version};
 
@@ -35,7 +35,7 @@ pub(in crate::board::integrity) fn addition(
     let has_letter = |letter| key::rest(key, letter).is_some();
     let is_named = !key.is_own() || has_letter(key::OBJECTS);
     let is_revived = is_named || has_letter(key::BUCKETS) || has_letter(history::RECORDS);
-    let Some(value) = &record.value else {
+    let Some(value) = (record.value.as_ref()).filter(|_| *key != Settings::key(None)) else {
         return Addition::Nothing;
     };
     match ring {
