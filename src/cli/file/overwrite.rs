@@ -44,7 +44,11 @@ impl Overwrite {
     ) -> bool {
         match self {
             Overwrite::Always => true,
-            Overwrite::IfKept(_) => is_version_of(session, name, path).await == Some(true),
+            // Without a trash, an old version is listed only until the next pass.
+            Overwrite::IfKept(_) => {
+                is_version_of(session, name, path).await == Some(true)
+                    && has_trash(session, name.bucket()).await
+            }
             Overwrite::Never => false,
         }
     }

@@ -71,6 +71,16 @@ impl Location {
 
     /// Like [`Location::respell`], for the target of a copy. A folder then ends in a slash.
     pub(super) async fn resolve_target(&mut self, session: &mut Session) -> Result<(), Failure> {
+        // S3 allows these names, but nobody who types them means a file.
+        let path = self.key.trim_end_matches('/');
+        match path.rsplit('/').next() {
+            Some(".") => self.key.truncate(path.len() - 1),
+            Some("..") => {
+                let failure = Failure::usage("a target cannot end in '..'", "name the folder");
+                return Err(failure.at(&self.to_string()));
+            }
+            _ => {}
+        }
         if self.is_folder() {
             return self.respell(session, false).await;
         }

@@ -5,6 +5,7 @@
 //! it was typed, and stored names never change. S3 and `/files` do not use this rule.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -17,7 +18,7 @@ use roundel_proto::object::folder::parent_of;
 use roundel_proto::object::history::View;
 use roundel_proto::object::{ListRequest, Listing, ObjectError, Objects};
 
-use super::ServiceRing;
+use super::{Fallback, ServiceRing};
 use crate::method::{Args, Outcome};
 use crate::program::flag;
 use crate::{Failure, Service};
@@ -224,7 +225,9 @@ pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Ca
              {KEY_BYTES_MAX} bytes; send more keys in several calls"
         ))
     })?;
-    let objects = service.objects();
+    // A board that is left alone knows most folders, which is better than none.
+    let synced_ms = Arc::<OnceLock<u64>>::default();
+    let objects = service.objects_with(Fallback::Degraded(synced_ms.clone()));
     let mut resolver = Resolver::new(&objects, &bucket);
     resolver.includes_trash = flag(args, "trash")?;
     if resolver.includes_trash {
@@ -242,7 +245,7 @@ pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Ca
         Ok(Some(rows))
     };
     let rows = unless_offline(resolved.await, None)?;
-    let is_checked = rows.is_some();
+    let is_checked = rows.is_some() && synced_ms.get().is_none();
     let as_typed = paths.into_iter().map(|key| Resolved {
         key,
         kind: None,
