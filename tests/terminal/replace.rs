@@ -97,6 +97,26 @@ fn restore_and_pull_ask_before_they_replace_a_changed_definition() {
 }
 
 #[test]
+fn download_keeps_a_local_file_whose_version_no_trash_keeps() {
+    run(r#"put bare/f one; roundel history ring:bare --keep 0 --yes
+        roundel cp -r ring:bare out; put bare/f two
+        exits 1 'skipping out/f' roundel cp -r ring:bare out; grep one out/f"#);
+}
+
+#[test]
+fn push_asks_before_it_removes_definitions() {
+    run(
+        r#"echo 'function f() { return 1 }' | roundel script set f -; mkdir empty other
+        exits 2 'Remove f?' roundel script push --replace empty
+        echo 'function g() { return 2 }' >other/g.js
+        typed n 'script push --replace other' && exit 1
+        test "$(roundel call f)" = 1
+        exits 0 'removed f' roundel script push --replace other
+        exits 0 'removed g' roundel script push --replace --yes empty"#,
+    );
+}
+
+#[test]
 fn what_import_and_push_leave_out_is_named() {
     run(r#"printf '{"key": "%s", "value": 1, "ttl": 5}\n' a b >lines
         exits 0 "line 1: the member 'ttl' is unknown" roundel import lines

@@ -3,7 +3,7 @@
 //! Each method is a file `NAME.js`. Everything else, including the methods' other settings, is in
 //! `program.json`, in the format of `set_program`.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write, stdin};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -12,10 +12,12 @@ use serde_json::{Map, Value, json};
 use super::program::{Program, lists};
 use super::{parse_json, read, warn};
 use crate::client::args::ClientArgs;
+use crate::client::rpc::Client;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::file::walk::shown;
 use crate::output::out::{Out, escaped, note};
+use crate::remove::ask;
 use crate::replace;
 use roundel_base::text::counted;
 
@@ -108,17 +110,30 @@ async fn write_files(files: Vec<(PathBuf, &str)>, yes: bool) -> Result<Vec<PathB
     Ok(taken.into_iter().map(|(path, _)| path).collect())
 }
 
+/// The options of `push`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Push {
+    pub(super) replace: bool,
+    pub(super) dry: bool,
+    pub(super) yes: bool,
+}
+
 /// Sends the definitions in a directory to the ring.
 pub(super) async fn push(
     directory: &Path,
-    (replace, dry): (bool, bool),
+    Push { replace, dry, yes }: Push,
     args: &ClientArgs,
     out: &mut Out,
 ) -> Result<(), Failure> {
     let mut program = read_program(directory)?;
+    let is_empty = program.values().all(|list| *list == json!([]));
     program.insert("replace".into(), replace.into());
-    program.insert("dry".into(), dry.into());
     let mut client = target::connect(args).await?;
+    // A script that deploys a directory has nobody to ask, but an empty one is a mistake.
+    if replace && !dry && !yes && (is_empty || stdin().is_terminal()) {
+        confirm_removals(&mut client, program.clone()).await?;
+    }
+    program.insert("dry".into(), dry.into());
     let reply = client.call("set_program", &Value::from(program)).await?;
     if args.json {
         return Ok(writeln!(out, "{}", reply.get())?);
@@ -141,6 +156,25 @@ pub(super) async fn push(
         writeln!(out, "no changes")?;
     }
     Ok(())
+}
+
+/// Names the definitions that a program would remove, and asks if there are any.
+async fn confirm_removals(
+    client: &mut Client,
+    mut program: Map<String, Value>,
+) -> Result<(), Failure> {
+    program.insert("dry".into(), true.into());
+    let reply = client.call("set_program", &Value::from(program)).await?;
+    let reply: Value = serde_json::from_str(reply.get()).unwrap_or_default();
+    let removed = reply["removed"].as_array().into_iter().flatten();
+    let names = Vec::from_iter(removed.filter_map(Value::as_str).map(escaped));
+    match names.is_empty() {
+        true => Ok(()),
+        false => ask(&format!(
+            "Remove {}? This cannot be undone.",
+            names.join(", ")
+        )),
+    }
 }
 
 /// The entries of a directory, without the hidden files that editors, Git and macOS create.

@@ -20,6 +20,7 @@ use super::client::target;
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped, note, table};
 use crate::path::read_at_most;
+use folder::Push;
 pub(crate) use program::{MASK, METADATA};
 use program::{Program, Row};
 use roundel_base::text::counted;
@@ -115,6 +116,9 @@ enum Action {
         /// Print what would change, without changing anything.
         #[arg(long)]
         dry: bool,
+        /// Remove definitions without asking.
+        #[arg(short, long, requires = "replace")]
+        yes: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -186,8 +190,9 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             directory,
             replace,
             dry,
+            yes,
             client,
-        } => folder::push(&directory, (replace, dry), &client, out).await,
+        } => folder::push(&directory, Push { replace, dry, yes }, &client, out).await,
     }
 }
 
