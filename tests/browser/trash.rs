@@ -4,6 +4,7 @@ use roundel_test_support::browser::Browser;
 use roundel_test_support::namespace::exclusive;
 use serde_json::{Value, json};
 
+use crate::access::call;
 use crate::canned::{CannedBoard, CannedState};
 use crate::file::{answer, choose, download, keep_no_trash, press, wait_for_rows, write};
 use crate::history::{click, wait_for_trash};
@@ -159,6 +160,12 @@ fn upload_replaces_without_a_question_and_offers_the_earlier_content() {
         wait_for_rows(&browser, &["a (2).txt", "a.txt"]);
         let contents = ["a.txt", "a (2).txt"].map(|it| download(&browser, it));
         assert_eq!(contents, ["a.txt", "newer"]);
+        replace();
+        let later = json!({"bucket": "photos", "key": "a.txt", "text": "the newest"});
+        call(&browser, "put_object", later);
+        click(&browser, "Restore");
+        browser.wait_for_text("body", "has changed again");
+        assert_eq!(download(&browser, "a.txt"), "the newest");
         browser.assert_console_clean();
     });
 }

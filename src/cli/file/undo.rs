@@ -16,7 +16,7 @@ use crate::output::progress::Progress;
 use crate::remove::ask;
 
 /// The method, and the members of its result that are added up.
-const UNDO: (&str, [&str; 11]) = (
+const UNDO: (&str, [&str; 12]) = (
     "_undo_objects",
     [
         "restored",
@@ -30,6 +30,7 @@ const UNDO: (&str, [&str; 11]) = (
         "later",
         "thinned",
         "others",
+        "blocked",
     ],
 );
 
@@ -57,7 +58,8 @@ pub(crate) struct Args {
     /// those that it names].
     #[arg(long, value_name = "KEY")]
     by: Option<String>,
-    /// Also restore locks, temporary files, and files that seem to have been renamed.
+    /// Also restore locks, temporary files, files that seem to have been renamed, and files that
+    /// have the name of a folder.
     #[arg(long)]
     all: bool,
     /// Do not ask for confirmation.
@@ -118,7 +120,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         ["brought back", "reverted", "removed"],
     ) {
         Some(done) => writeln!(out, "{done}")?,
-        None if counts[5] + counts[6] + counts[10] > 0 => {
+        None if counts[5] + counts[6] + counts[10] + counts[11] > 0 => {
             writeln!(out, "nothing was brought back")?
         }
         None if params["as_of"].is_null() => writeln!(
@@ -202,7 +204,8 @@ fn account(
         later,
         thinned,
         others,
-    ]: [u64; 11],
+        blocked,
+    ]: [u64; 12],
     args: &Args,
     bucket: &str,
 ) -> Vec<String> {
@@ -218,6 +221,11 @@ fn account(
             renamed,
             "with the same content as a newer file, as after a rename",
             all,
+        ),
+        (
+            blocked,
+            "with the name of a newer folder, or in a folder with the name of a newer file",
+            "rename the newer one with `roundel mv`, and undo again",
         ),
         (temporary, "named like a lock or a temporary file", all),
         (
@@ -248,7 +256,7 @@ fn account(
 
 /// Describes the changes, or returns `None` if there are none.
 fn describe(
-    [restored, reverted, bytes, newer, ..]: [u64; 11],
+    [restored, reverted, bytes, newer, ..]: [u64; 12],
     removes_new: bool,
     verbs: [&str; 3],
 ) -> Option<String> {

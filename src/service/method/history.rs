@@ -91,11 +91,14 @@ pub(super) const METHODS: &[Method] = &[
             ),
             COUNT,
             AFTER,
-            Param::optional("all", "true: also the files that seem renamed or temporary"),
+            Param::optional(
+                "all",
+                "true: also the files that seem renamed or temporary, or are blocked",
+            ),
             BY,
         ],
         "{restored, reverted, bytes, newer, next, renamed, temporary, earlier, later, thinned, \
-         names, removed_ms, others, by}",
+         names, removed_ms, others, blocked, by}",
         "Brings back the files of as_of, or else the removed ones. Repeat it until next is null.",
     ),
     method(

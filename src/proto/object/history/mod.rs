@@ -8,6 +8,7 @@
 //! | `walk` | reads the heads, the log and the trash together, name by name |
 //! | `view` | one version; listings of versions, of removed files, and as of a time |
 //! | `undo` | writes an earlier state again |
+//! | `clash` | finds the files that are in the way of an undo |
 //! | `purge` | drops old versions at the owner's request |
 //! | `pass` | the upkeep: retires, expires and adds up |
 //! | `thinning` | selects the versions of a name that is written very often |
@@ -20,6 +21,7 @@
 //!
 //! Age is counted, and never read from a clock: wrong dates and outages only lengthen retention.
 
+mod clash;
 mod default;
 mod moves;
 mod pass;

@@ -1,6 +1,7 @@
 //! Writes an earlier state again. It copies records and no data, and is itself logged, so it can be
 //! repeated or undone.
 
+use super::clash::Ancestors;
 use super::walk::{NEWEST_KEPT, Name, Place, State, Walk};
 use super::{AuthorTag, Moves};
 use crate::object::detector::name::{is_lock, is_temporary};
@@ -70,10 +71,33 @@ pub struct LeftOut {
     pub thinned: u64,
     /// Files that another author has replaced or removed after the time.
     pub others: u64,
+    /// Removed files that have the name of a folder, or whose folder has the name of a file.
+    pub blocked: u64,
     /// The number of names at the path, now or in the history.
     pub names: u64,
     /// Without a time: the last removal that is undone, in milliseconds since 1970.
     pub removed_ms: Option<u64>,
+}
+
+/// The result of an undo for one name.
+enum Outcome {
+    /// The name, whether it was removed, and its version. `None` if nothing was written.
+    Written(Option<(ObjectName, bool, Version)>),
+    /// A file of this size stays removed, because a folder or a file is in its way.
+    Blocked(u64),
+}
+
+impl Outcome {
+    fn add_to(self, done: &mut Undone, left: &mut LeftOut) {
+        match self {
+            Outcome::Written(written) => done.written.extend(written),
+            Outcome::Blocked(bytes) => {
+                done.restored -= 1;
+                done.bytes = done.bytes.saturating_sub(bytes);
+                left.blocked += 1;
+            }
+        }
+    }
 }
 
 impl<R: Ring> Objects<R> {
@@ -85,7 +109,8 @@ impl<R: Ring> Objects<R> {
         Ok(self.undo_with_account(bucket, undo, false).await?.0)
     }
 
-    /// Like [`Objects::undo`]. `wants_all` includes the files that seem renamed or temporary.
+    /// Like [`Objects::undo`]. `wants_all` includes the files that seem renamed or temporary, and
+    /// those that are blocked.
     ///
     /// # Errors
     /// As [`Objects::undo`].
@@ -98,37 +123,52 @@ impl<R: Ring> Objects<R> {
         let (hold, mut left) = (self.hold(Vec::new(), None).await?, LeftOut::default());
         let (mut walk, mut done) = (Walk::new(self, bucket, undo.path), Undone::default());
         undo.after.inspect(|key| walk.skip_key(key));
-        let (mut writes, mut counts) = (Pipeline::new(), (0, 0));
+        let (mut writes, mut counts) = (Pipeline::<Result<Outcome, ObjectError>>::new(), (0, 0));
+        let mut ancestors = Ancestors::default();
         while done.next.is_none()
             && let Some(name) = walk.next_name().await?
         {
             let earlier = undo.earlier(&mut walk, &name, wants_all, &mut left).await?;
             let wanted = earlier.and_then(|it| undo.wanted(it, name.object(), &mut done));
-            if let Some(object) = wanted.filter(|_| undo.is_applied) {
-                if writes.len() == CONCURRENT_WRITES_MAX {
-                    done.written
-                        .extend(writes.pop().await.transpose()?.flatten());
+            if let Some(object) = wanted {
+                if writes.len() == CONCURRENT_WRITES_MAX
+                    && let Some(outcome) = writes.pop().await
+                {
+                    outcome?.add_to(&mut done, &mut left);
                 }
-                let write =
-                    self.clone()
-                        .write_again(name.name.clone(), object, hold, undo.may_use_reserve);
+                // Whatever is in the way is newer, so `removes_new` removes it.
+                let may_clash = name.object().is_none() && !wants_all && !undo.removes_new;
+                let is_below_file = may_clash && ancestors.has_file(self, &name.name).await?;
+                let (objects, name) = (self.clone(), name.name.clone());
+                let (is_applied, may_use_reserve) = (undo.is_applied, undo.may_use_reserve);
+                let write = async move {
+                    let size = object.as_ref().map_or(0, Object::size);
+                    let folder = objects.folder(name.bucket(), name.key());
+                    if is_below_file || (may_clash && size > 0 && folder.await?.is_some()) {
+                        return Ok(Outcome::Blocked(size));
+                    } else if !is_applied {
+                        return Ok(Outcome::Written(None));
+                    }
+                    let written = objects.write_again(&name, object, hold, may_use_reserve);
+                    written.await.map(Outcome::Written)
+                };
                 writes.push(Box::pin(write)).await;
-                counts.1 += 1;
+                counts.1 += usize::from(undo.is_applied);
             }
             counts.0 += 1;
             if counts.0 == NAMES_MAX || counts.1 == WRITES_MAX {
                 done.next = Some(name.name.key().to_owned());
             }
         }
-        while let Some(written) = writes.pop().await {
-            done.written.extend(written?);
+        while let Some(outcome) = writes.pop().await {
+            outcome?.add_to(&mut done, &mut left);
         }
         Ok((done, left))
     }
 
     async fn write_again(
-        self,
-        name: ObjectName,
+        &self,
+        name: &ObjectName,
         mut object: Option<Object>,
         hold: Hold,
         may_use_reserve: bool,
@@ -138,10 +178,10 @@ impl<R: Ring> Objects<R> {
         if let Some(object) = object.as_mut().filter(|it| it.size() > 0) {
             object.set_copy_time(self.next_version().await?.stamp.wall_ms());
         }
-        let mut change = self.change(&name, object.as_ref(), Some(hold)).await?;
+        let mut change = self.change(name, object.as_ref(), Some(hold)).await?;
         (change.is_undo, change.may_use_reserve) = (true, may_use_reserve);
-        let written = self.write_logged(&name, change, &Condition::None).await?;
-        Ok(written.map(|(version, _)| (name, object.is_none(), version)))
+        let written = self.write_logged(name, change, &Condition::None).await?;
+        Ok(written.map(|(version, _)| (name.clone(), object.is_none(), version)))
     }
 }
 

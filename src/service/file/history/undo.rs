@@ -62,8 +62,9 @@ impl Histories<'_> {
             .undo_with_account(bucket, &undo, flag(args, "all")?)
             .await?;
         if !done.written.is_empty() {
-            let time_ms = service.write_time_ms().await;
-            service.create_missing_bucket(bucket, time_ms).await?;
+            objects
+                .create_bucket(bucket, service.write_time_ms().await)
+                .await?;
         }
         for (name, is_removed, version) in &done.written {
             service
@@ -86,7 +87,8 @@ impl Histories<'_> {
             "newer": done.newer, "next": done.next, "renamed": left.renamed,
             "temporary": left.temporary, "earlier": left.earlier, "later": left.later,
             "thinned": left.thinned, "names": left.names, "removed_ms": left.removed_ms,
-            "others": left.others, "by": self.describe_authors(&history, &by, context.caller)}),
+            "others": left.others, "blocked": left.blocked,
+            "by": self.describe_authors(&history, &by, context.caller)}),
         )
     }
 

@@ -222,7 +222,7 @@ export function remove(rows) {
     }
     if (!keepTime || keys.length === 0) return text;
     const subject = kind === 'bucket' ? 'Its files are' : keys.length > 1 ? 'They are' : 'It is';
-    return [`${text} ${subject} in the trash for ${keepTime}.`, ['Restore', () => undo.takeBack(bucket, keys)]];
+    return [`${text} ${subject} in the trash for ${keepTime}.`, ['Restore', () => undo.takeBack(bucket, keys.map((key) => ({ key, size: null })))]];
   });
 }
 

@@ -39,9 +39,10 @@ async function repeat(method, params, signal, onStep) {
  * Names each kind of file that an undo leaves out, with the way to get it.
  * @param {Sums} sums
  */
-const leftOut = ({ renamed, temporary, earlier, later, thinned, others }) => [
+const leftOut = ({ renamed, temporary, earlier, later, thinned, others, blocked }) => [
   others && `Left out: ${many(others, 'file')} that another key has replaced or removed since. See their Versions, or the trash.`,
   renamed && `Left out: ${many(renamed, 'file')} with the same content as a newer file, as after a rename. See the trash.`,
+  blocked && `Left out: ${many(blocked, 'file')} with the name of a newer folder, or in a folder with the name of a newer file. Rename the newer one, and restore again.`,
   temporary && `Left out: ${many(temporary, 'file')} named like a lock or a temporary file. See the trash.`,
   earlier && `Left out: ${many(earlier, 'file')} replaced or removed in the two weeks before that time. See Hour by hour.`,
   later && `Left out: ${many(later, 'file')} written after that time, and then replaced or removed. See Hour by hour.`,
@@ -65,7 +66,7 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
   const plan = await repeat('_undo_objects', { ...params, count: true }, signal, (_, text) => { by = text; });
   const { restored, reverted, newer } = plan;
   const other = newer && !isPartial ? WITH_REMOVAL : (plan.renamed + plan.temporary && WITH_ALL) || undefined;
-  if (restored + reverted === 0 && !other) return [timeMs ? 'Nothing has changed here since then.' : 'Nothing was removed here.', ...leftOut(plan)].join(' ');
+  if (restored + reverted === 0 && !other) return [plan.blocked ? 'Nothing was restored.' : timeMs ? 'Nothing has changed here since then.' : 'Nothing was removed here.', ...leftOut(plan)].join(' ');
   const isSafe = !(reverted || other === WITH_REMOVAL) || Boolean(await retention.keepTime(place.bucket));
   const texts = [next && `Much was changed again after ${moment(next.time_ms)}. If only that was not meant, cancel, and undo that warning.`,
     by && `Only the changes${by} are undone. The files of others stay.`,
@@ -87,15 +88,16 @@ export const restoreVersion = (bucket, { key, version }) => call('_copy_object',
 /**
  * Takes back the removal or replacement of exactly these files. An undo of their folder would also bring back earlier ones.
  * @param {string} bucket
- * @param {string[]} keys
+ * @param {{key: string, size: ?number}[]} changes Each with the size of what was uploaded, or null for a removal.
  */
-export const takeBack = (bucket, keys) => run(`Restore in ${bucket}`, async ({ signal, report }) => {
+export const takeBack = (bucket, changes) => run(`Restore in ${bucket}`, async ({ signal, report }) => {
   let done = 0;
   // The bucket may have been removed with its files.
   await call('_set_bucket', { bucket });
-  await each(keys, 4, signal, async (key) => {
-    /** @type {{versions: {key: string, version: string, current: boolean, size: ?number}[]}} A new file, a removal, and the wanted one. */
+  await each(changes, 4, signal, async ({ key, size }) => {
+    /** @type {{versions: {key: string, version: string, current: boolean, size: ?number}[]}} The change, perhaps a removal, and the wanted one. */
     const { versions } = await call('_list_versions', { bucket, key, limit: 3 });
+    if (versions.length > 0 && versions[0].size !== size) throw new Failure(`${titleOf({ bucket, key })} has changed again, and stays as it is. See its Versions.`);
     const last = versions.find((it) => !it.current && it.size !== null);
     if (!last) throw new Failure(`${titleOf({ bucket, key })} is no longer in the trash.`);
     await restoreVersion(bucket, last);

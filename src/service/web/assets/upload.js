@@ -151,7 +151,7 @@ async function upload(folder, found, job, answer) {
  * @returns {import('./job.js').Outcome}
  */
 function withWayBack(text, folder, replaced, keepTime) {
-  const restore = () => undo.takeBack(folder.bucket, replaced.map((it) => String(it.key)));
+  const restore = () => undo.takeBack(folder.bucket, replaced.map((it) => ({ key: String(it.key), size: it.file.size })));
   return [`${text} Replaced ${namesText(replaced.map((it) => it.path))}. The earlier content is in the trash for ${keepTime}.`.trim(), ['Restore', restore],
     [KEEP_BOTH, () => restore().then(() => enqueue(folder, async () => replaced.map(({ path, file }) => ({ path, file })), KEEP_BOTH))]];
 }
