@@ -99,7 +99,13 @@ impl Year<'_> {
         self.house.command("site set aunt --rate 20M");
         self.aunt.command("site set home --rate 20M");
         for at in self.house.boards() {
-            self.wait_until_well();
+            let is_safe = || {
+                let status = self.house.status(at);
+                (status["safe_to_unplug"] == true)
+                    .then_some(())
+                    .ok_or(status)
+            };
+            poll(TIME_MAX, POLL_INTERVAL, is_safe).expect("the board is safe to unplug");
             self.house.power_off(at, SIGTERM);
             self.house.machines[at].program = current.to_owned();
             self.house.power_on(at);
