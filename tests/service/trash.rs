@@ -5,7 +5,7 @@ use roundel_base::object::{BucketName, key};
 use roundel_base::store::META_HISTORY;
 use serde_json::{Value, json};
 
-use crate::client::{http, insist, until};
+use crate::client::{http, insist, rpc, until};
 use crate::executor::sleep;
 use crate::world::{Board, SECOND, add_ring, boards, run};
 
@@ -107,6 +107,22 @@ fn first_upload_after_a_power_cut_needs_no_third_board() {
 }
 
 #[test]
+fn board_that_waits_for_the_other_still_knows_its_folders() {
+    run(1, 1, async {
+        add_ring(2).await;
+        assert!(put("photos/2026/a", "one").await);
+        boards(0).into_iter().for_each(Board::kill);
+        board(0).start();
+        sleep(SECOND * 30).await;
+        assert_eq!(rpc(0, "list_objects", &json!(["photos"])).await, None);
+        let found = insist(0, "resolve_paths", json!(["photos", ["2026", "2026/a/b"]])).await;
+        assert_eq!(found["checked"], false);
+        assert_eq!(found["paths"][0]["kind"], "folder");
+        assert_eq!(found["paths"][1]["below_file"], "2026/a");
+    });
+}
+
+#[test]
 fn three_boards_of_five_take_uploads_and_keep_what_they_replace() {
     run(1, 1, async {
         add_ring(5).await;
@@ -188,6 +204,8 @@ fn updated_ring_gets_the_trash_once_every_board_is_back_and_past_its_trial() {
         sleep(SECOND * 60).await;
         assert!(put("papers/a", "one").await);
         assert_eq!(formats_4(), [false; 3]);
+        let state = insist(0, "get_history", json!({})).await;
+        assert!(state["default_keep_s"].is_null(), "{state}");
 
         board(2).with_ring(|ring| ring.nodes[2].is_on_trial = true);
         board(2).start();
@@ -210,6 +228,24 @@ fn updated_ring_gets_the_trash_once_every_board_is_back_and_past_its_trial() {
     });
 }
 
+fn set_capacity() {
+    board(0).with_ring(|ring| {
+        for node in &mut ring.nodes {
+            node.capacity_bytes = Some(100 << 20);
+        }
+    });
+}
+
+/// Uploads a clip, and removes the one before it. All are equal, as those of a dark room may be.
+async fn record(clip: usize) -> bool {
+    let is_stored = put(&format!("camera/{clip}"), vec![0; 2 * MIB]).await;
+    if is_stored && clip > 0 {
+        remove(&format!("camera/{}", clip - 1)).await;
+    }
+    sleep(SECOND * 10).await;
+    is_stored
+}
+
 #[test]
 fn recorder_is_reported_and_then_refused_while_the_backup_goes_on() {
     let codes = async || {
@@ -219,20 +255,11 @@ fn recorder_is_reported_and_then_refused_while_the_backup_goes_on() {
     };
     run(1, 2, async move {
         add_ring(2).await;
-        board(0).with_ring(|ring| {
-            for node in &mut ring.nodes {
-                node.capacity_bytes = Some(100 << 20);
-            }
-        });
+        set_capacity();
         assert!(put("laptop/first", vec![1; 4 * MIB]).await);
-        // The clips have equal content, as those of a dark room may.
         let (mut clips, mut was_reported) = (0, false);
-        while put(&format!("camera/{clips}"), vec![0; 2 * MIB]).await {
-            if clips > 0 {
-                remove(&format!("camera/{}", clips - 1)).await;
-            }
+        while record(clips).await {
             clips += 1;
-            sleep(SECOND * 10).await;
             was_reported |= codes().await.contains(&"trash_large".to_owned());
         }
         assert!(was_reported && (25..35).contains(&clips), "{clips}");
@@ -253,6 +280,59 @@ fn recorder_is_reported_and_then_refused_while_the_backup_goes_on() {
         sleep(SECOND * 30).await;
         assert!(put("camera/next", vec![0; 2 * MIB]).await);
         assert!(!codes().await.iter().any(|it| it.starts_with("trash")));
+    });
+}
+
+/// Fills a ring until the bucket `camera` is refused, and returns the next clip's number.
+async fn record_until_refused(size: usize) -> usize {
+    add_ring(size).await;
+    set_capacity();
+    for clip in 0..50 {
+        if !record(clip).await {
+            return clip;
+        }
+    }
+    panic!("the recorder is never refused");
+}
+
+#[test]
+fn recorder_without_a_trash_gets_its_room_back_and_goes_on() {
+    run(1, 6, async {
+        let first = record_until_refused(1).await;
+        let none = json!({"bucket": "camera", "keep_s": 0, "force": true});
+        insist(0, "set_history", none).await;
+        sleep(SECOND * 30).await;
+        assert_eq!(removed_count("camera").await, 0);
+        for clip in first..first + 60 {
+            assert!(record(clip).await, "{clip}");
+            sleep(SECOND * 290).await;
+        }
+    });
+}
+
+#[test]
+fn recorder_stays_refused_while_its_emptied_trash_cannot_be_freed() {
+    run(1, 2, async {
+        let clip = record_until_refused(3).await;
+        board(2).kill();
+        sleep(SECOND * 30).await;
+        // Each board knows only of its own refusals.
+        for _ in 0..10 {
+            assert!(!record(clip).await);
+        }
+        insist(
+            0,
+            "purge_history",
+            json!({"bucket": "camera", "force": true}),
+        )
+        .await;
+        sleep(SECOND * 30).await;
+        assert_eq!(row("camera").await["bytes"], 0);
+        assert!(!record(clip).await);
+        assert!(put("laptop/pack", vec![2; 16 * MIB]).await);
+        board(2).start();
+        sleep(SECOND * 1_800).await;
+        assert!(record(clip).await);
     });
 }
 

@@ -51,6 +51,34 @@ fn every_verb_finds_a_name_in_its_other_unicode_form() {
         roundel undo ring:box/f/März --all --yes; has box/f/März/März new"#);
 }
 
+#[test]
+fn target_that_ends_in_a_dot_is_its_folder() {
+    run(r#"put box/s/a a; put box/s/b b
+        roundel mv ring:box/s/a ring:box/d/.; roundel mv ring:box/s/b ring:box/d/.
+        roundel cp -r ring:box/d ring:box/e/./
+        exits 2 "cannot end in '..'" roundel mv ring:box/d/a ring:box/d/..
+        test "$(keys box/d) $(keys box/e)" = 'd/a d/b e/a e/b'"#);
+}
+
+#[test]
+fn undo_leaves_out_what_a_newer_file_or_folder_would_hide() {
+    run(r#"put new/x file; put new/scan/1 page; put new/other other
+        roundel rm -r ring:new; put new/x/in inner; put new/scan newer
+        roundel rm ring:new/x/in; put new/x/in inner
+        exits 0 'left out: 2 files with the name of a newer folder' roundel undo ring:new --yes
+        test "$(keys new)" = 'other scan x/in'
+        roundel mv ring:new/scan ring:new/scan.pdf; roundel mv ring:new/x ring:new/y
+        roundel undo ring:new/scan/ --yes; roundel undo ring:new/x --yes
+        has new/scan/1 page; has new/x file"#);
+}
+
+#[test]
+fn restored_bucket_has_a_date() {
+    run(r#"roundel rm -r ring:box; roundel undo ring:box --yes
+        roundel ls | grep box | grep -v 1970
+        fails 'does not exist' roundel undo ring:boxx --yes"#);
+}
+
 /// More files lie between the two names of each pair than a board checks in one call.
 #[test]
 fn pairs_that_s3_has_stored_are_copied_as_they_are() {

@@ -253,6 +253,11 @@ fn show(state: &Value, bucket: Option<&str>, out: &mut Out) -> Result<(), Failur
     }
     let text = match (state["default_keep_s"].as_u64(), bucket) {
         (_, Some(_)) if !rows.is_empty() => return Ok(()),
+        (None, _) if state["raised"] == false => {
+            "no bucket has a trash until every board is online and has finished its update; see \
+             `roundel nodes`"
+                .to_owned()
+        }
         (_, Some(bucket)) => format!("ring:{bucket} keeps no removed or replaced files"),
         (None, None) => "new buckets keep no removed or replaced files".to_owned(),
         (Some(keep_s), None) => format!(

@@ -119,6 +119,12 @@ const RULES: &[Rule] = &[
             )
         },
     ),
+    (Causes("More room is at hand"), |it, other| {
+        matches!(it, P::Disk(Disk::Unused(_))) && (needs_room(other) || matches!(other, P::Room(_)))
+    }),
+    (Causes(BLOCKS_FREEING), |it, other| {
+        blocks_freeing(it) && needs_room(other)
+    }),
     (
         Causes("The trash may hold the only good files, so undo or accept this change first"),
         |it, other| match (it, other) {
@@ -128,12 +134,6 @@ const RULES: &[Rule] = &[
             _ => false,
         },
     ),
-    (Causes("More room is at hand"), |it, other| {
-        matches!(it, P::Disk(Disk::Unused(_))) && (needs_room(other) || matches!(other, P::Room(_)))
-    }),
-    (Causes(BLOCKS_FREEING), |it, other| {
-        blocks_freeing(it) && needs_room(other)
-    }),
     (
         Causes("Solve this first, because it can stop backups"),
         |it, other| {

@@ -311,7 +311,11 @@ impl<R: Ring> Pass<'_, R> {
                 // An entry is on a quorum before its head is written.
                 let is_durable =
                     is_head || (row.place == Place::Log && self.chunk.is_settled(row.entry.at));
-                newer.has_durable_null |= is_null && is_durable;
+                // Without a trash, the removal of the head is all that the owner wants to remain.
+                let is_final = name.head.is_none()
+                    && row.entry.object.is_none()
+                    && (self.chunk.history.settings).is_some_and(|it| it.keep_s == 0);
+                newer.has_durable_null |= is_null && (is_durable || is_final);
                 state
             }
         };

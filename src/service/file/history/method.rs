@@ -1,6 +1,7 @@
 //! Implements the methods of `method/history`, and the parameters with which other methods and
 //! `/files` name a version or a time.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use serde_json::{Value, json};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use roundel_base::access::Caller;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
-use roundel_base::object::history::{Settings, VersionId, Versioning};
+use roundel_base::object::history::{Counter, Settings, VersionId, Versioning};
 use roundel_base::sync::lock;
 use roundel_base::version::Stamp;
 use roundel_proto::object::history::{History, HistoryError, Listed, Selector, View};
@@ -38,6 +39,14 @@ impl Histories<'_> {
         let bucket = args.bucket("bucket")?;
         if let Some(bucket) = &bucket {
             self.service.check_bucket_reach(context.caller, bucket)?;
+            // A misspelt name must not look like a bucket whose files are lost.
+            let objects = self.service.objects();
+            if !matches!(op, HistoryMethod::Get)
+                && objects.nearest::<Counter>(bucket).await == Ok(None)
+                && objects.check_bucket(bucket).await == Err(ObjectError::NoSuchBucket)
+            {
+                return Err(ObjectError::NoSuchBucket.into());
+            }
         }
         let named = || args.bucket_required("bucket");
         match op {
@@ -120,7 +129,11 @@ impl Histories<'_> {
     ) -> Result<Value, Failure> {
         let (objects, time_ms) = (self.service.objects(), self.time(args, "time").await?);
         let is_raised = self.role().await?.has_history;
-        let default_keep_s = objects.default_history().await?.keep_s;
+        // A ring that has files in format 3 gives no bucket a trash.
+        let default_keep_s = match is_raised || !self.state.is_active.load(Ordering::Relaxed) {
+            true => objects.default_history().await?.keep_s,
+            false => 0,
+        };
         // Read first: a pass that has ended has stored its totals.
         let requested = lock(&self.state.requested).clone();
         if is_raised {

@@ -67,7 +67,7 @@ impl Histories<'_> {
     /// Checks that a bucket's trash leaves room for an upload of so many bytes.
     ///
     /// # Errors
-    /// [`ObjectError::TrashFull`].
+    /// [`ObjectError::TrashFull`], or [`ObjectError::Full`] until that trash can be freed.
     pub(crate) async fn check_room(
         &self,
         bucket: &BucketName,
@@ -89,9 +89,18 @@ impl Histories<'_> {
         self.refresh().await;
         let known = lock(&self.state.known);
         let history = known.histories.get(bucket).filter(|it| is_default(it));
-        match history.is_some_and(|it| Sizes::of(it, &usage).is_oversized_with(left)) {
-            true => Err(ObjectError::TrashFull(bucket.clone())),
-            false => Ok(()),
+        let mut refused = lock(&self.state.refused);
+        if history.is_some_and(|it| Sizes::of(it, &usage).is_oversized_with(left)) {
+            refused.insert(bucket.clone());
+            return Err(ObjectError::TrashFull(bucket.clone()));
+        }
+        // An emptied trash still takes its room while no space is freed.
+        if usage.freeing_waits_for.is_empty() || !is_room_low(stored_bytes(&usage), left) {
+            refused.remove(bucket);
+        }
+        match usage.limited_by.filter(|_| refused.contains(bucket)) {
+            Some(board) => Err(ObjectError::Full(board)),
+            None => Ok(()),
         }
     }
 

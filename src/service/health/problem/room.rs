@@ -184,8 +184,8 @@ impl LargeTrash {
                 others,
                 &format!(
                     "`roundel history ring:{bucket} --purge` empties it for good. With `--keep 0` \
-                     instead, the bucket keeps no trash, which suits a recorder. To keep the \
-                     files, use larger disks."
+                     instead, the bucket keeps no trash, which suits a recorder but not a \
+                     backup. To keep the files, use larger disks."
                 ),
             ]),
         );
