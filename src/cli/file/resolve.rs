@@ -32,11 +32,13 @@ async fn resolve(
         paths: Vec<Resolved>,
     }
     let params = json!({"bucket": bucket.as_str(), "paths": paths, "trash": trash});
-    let reply = session.call("_resolve_paths", &params).await;
-    let reply = reply.map_err(|failure| match failure.has_code(Code::MethodNotFound) {
-        true => failure.with_what("this board runs an older release, which cannot check paths"),
-        false => failure,
-    })?;
+    let reply = match session.call("_resolve_paths", &params).await {
+        // A board that is not updated yet must still take and serve files.
+        Err(failure) if failure.has_code(Code::MethodNotFound) => {
+            return Ok(paths.iter().copied().map(Resolved::unchecked).collect());
+        }
+        reply => reply?,
+    };
     let rows = serde_json::from_str(reply.get()).map(|it: Reply| it.paths);
     let rows = rows.ok().filter(|rows| rows.len() == paths.len());
     rows.ok_or_else(|| Failure::failed("the board sent invalid paths"))

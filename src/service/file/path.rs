@@ -51,6 +51,17 @@ pub struct Resolved {
     pub below_file: Option<String>,
 }
 
+impl Resolved {
+    /// Returns a path that could not be checked.
+    pub fn unchecked(path: &str) -> Self {
+        Resolved {
+            key: path.to_owned(),
+            kind: None,
+            below_file: None,
+        }
+    }
+}
+
 /// Finds paths in one bucket. It remembers what it has read, so it serves only one request.
 pub struct Resolver<'a> {
     objects: &'a Objects<ServiceRing>,
@@ -246,12 +257,7 @@ pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Ca
     };
     let rows = unless_offline(resolved.await, None)?;
     let is_checked = rows.is_some() && synced_ms.get().is_none();
-    let as_typed = paths.into_iter().map(|key| Resolved {
-        key,
-        kind: None,
-        below_file: None,
-    });
-    let rows = rows.unwrap_or_else(|| as_typed.collect());
+    let rows = rows.unwrap_or_else(|| paths.iter().map(|it| Resolved::unchecked(it)).collect());
     let result = json!({"paths": rows, "checked": is_checked});
     Ok(to_raw_value(&result).expect("a JSON value can be serialised"))
 }
