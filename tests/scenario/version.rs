@@ -239,7 +239,8 @@ fn undo_brings_back_files_that_are_older_than_the_log_and_can_be_undone() {
 fn undo_of_a_folder_leaves_names_that_only_begin_alike() {
     let mut world = with_files(1, 1);
     for (id, key) in (1..).zip(["a", "a/b", "ab", "a/._b"]) {
-        put(&mut world, 0, key, (id, SIZE)).unwrap();
+        // Only an empty file comes back beside a folder of its name.
+        put(&mut world, 0, key, (id, SIZE * usize::from(key != "a"))).unwrap();
         delete(&mut world, 0, key);
     }
     undo(&mut world, "a", None);

@@ -65,11 +65,24 @@ fn undo_leaves_out_what_a_newer_file_or_folder_would_hide() {
     run(r#"put new/x file; put new/scan/1 page; put new/other other
         roundel rm -r ring:new; put new/x/in inner; put new/scan newer
         roundel rm ring:new/x/in; put new/x/in inner
-        exits 0 'left out: 2 files with the name of a newer folder' roundel undo ring:new --yes
+        exits 0 'left out: 2 files with the name of a folder' roundel undo ring:new --yes
         test "$(keys new)" = 'other scan x/in'
         roundel mv ring:new/scan ring:new/scan.pdf; roundel mv ring:new/x ring:new/y
         roundel undo ring:new/scan/ --yes; roundel undo ring:new/x --yes
         has new/scan/1 page; has new/x file"#);
+}
+
+#[test]
+fn undo_restores_only_one_of_a_file_and_a_folder_that_had_the_same_name() {
+    run(r#"put new/n file; roundel rm ring:new/n; put new/n/y inner
+        sleep 0.1; then=$(date +%s%3N); sleep 0.1; roundel rm -r ring:new/n
+        for again in 1 2; do
+            exits 0 'left out: 1 file with the name' roundel undo ring:new --yes
+            test "$(keys new)" = n
+        done
+        exits 0 'left out: 1 file' roundel undo ring:new/n/ --as-of $then --remove-new --yes
+        roundel undo ring:new --as-of $then --remove-new --yes
+        test "$(keys new)" = n/y"#);
 }
 
 #[test]

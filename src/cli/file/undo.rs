@@ -224,8 +224,9 @@ fn account(
         ),
         (
             blocked,
-            "with the name of a newer folder, or in a folder with the name of a newer file",
-            "rename the newer one with `roundel mv`, and undo again",
+            "with the name of a folder, or in a folder with the name of a file",
+            "`roundel ls --removed` lists such files; rename what is in their way with `roundel \
+             mv`, and undo again",
         ),
         (temporary, "named like a lock or a temporary file", all),
         (

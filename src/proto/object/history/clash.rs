@@ -1,17 +1,29 @@
 //! Keeps an undo from giving a file and a folder the same name, where the folder hides the file.
 //!
 //! An empty file is no obstacle, because some S3 clients mark a folder with one. Nor is a file that
-//! an undo has restored: the bucket had it beside the folder before.
+//! has a folder beside it already.
+
+use std::collections::BTreeMap;
 
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::object::ObjectName;
 
-/// The folders above the last name that was checked, from the top, each with whether a file has
-/// its name. An undo visits names in order, so it reads each folder once.
+/// The files that are where an undo needs a folder.
 #[derive(Debug, Default)]
-pub(super) struct Ancestors(Vec<(String, bool)>);
+pub(super) struct Ancestors {
+    /// The folders above the last name, from the top, each with whether a file is in its place. An
+    /// undo visits names in order, so it reads each folder once.
+    folders: Vec<(String, bool)>,
+    /// The keys that this step writes, each with whether it counts as a file afterwards.
+    written: BTreeMap<String, bool>,
+}
 
 impl Ancestors {
+    /// Records a write of this step, which may not have been stored yet.
+    pub(super) fn note_write(&mut self, name: &ObjectName, is_obstacle: bool) {
+        self.written.insert(name.key().to_owned(), is_obstacle);
+    }
+
     /// Returns whether a file is where this name needs a folder.
     pub(super) async fn has_file<R: Ring>(
         &mut self,
@@ -20,26 +32,31 @@ impl Ancestors {
     ) -> Result<bool, ObjectError> {
         for (depth, (end, _)) in name.key().match_indices('/').enumerate() {
             let folder = &name.key()[..end];
-            if self.0.get(depth).is_none_or(|it| it.0 != folder) {
+            if self.folders.get(depth).is_none_or(|it| it.0 != folder) {
                 let is_file = match ObjectName::new(name.bucket().clone(), folder) {
-                    Ok(name) => objects.is_obstacle(&name).await?,
+                    Ok(name) => self.is_obstacle(objects, &name).await?,
                     Err(_) => false,
                 };
-                self.0.truncate(depth);
-                self.0.push((folder.to_owned(), is_file));
+                self.folders.truncate(depth);
+                self.folders.push((folder.to_owned(), is_file));
             }
-            if self.0[depth].1 {
+            if self.folders[depth].1 {
                 return Ok(true);
             }
         }
         Ok(false)
     }
-}
 
-impl<R: Ring> Objects<R> {
-    async fn is_obstacle(&self, name: &ObjectName) -> Result<bool, ObjectError> {
-        let file = self.current(name).await?.and_then(|it| it.entry.object);
-        Ok(file.is_some_and(|it| it.size() > 0)
-            && (self.first_entry(name, false).await?).is_none_or(|it| !it.entry.is_undo))
+    async fn is_obstacle<R: Ring>(
+        &self,
+        objects: &Objects<R>,
+        name: &ObjectName,
+    ) -> Result<bool, ObjectError> {
+        let is_file = match self.written.get(name.key()) {
+            Some(is_file) => *is_file,
+            None => (objects.current(name).await?.and_then(|it| it.entry.object))
+                .is_some_and(|it| it.size() > 0),
+        };
+        Ok(is_file && objects.folder(name.bucket(), name.key()).await?.is_none())
     }
 }

@@ -136,13 +136,16 @@ impl<R: Ring> Objects<R> {
                 {
                     outcome?.add_to(&mut done, &mut left);
                 }
-                // Whatever is in the way is newer, so `removes_new` removes it.
-                let may_clash = name.object().is_none() && !wants_all && !undo.removes_new;
+                let may_clash = name.object().is_none() && !wants_all;
                 let is_below_file = may_clash && ancestors.has_file(self, &name.name).await?;
+                // A folder in the way is newer, so `removes_new` removes it later in the walk.
+                let may_clash = may_clash && !undo.removes_new;
+                let size = object.as_ref().map_or(0, Object::size);
+                // With a time, the bucket had this file beside the others that come back.
+                ancestors.note_write(&name.name, size > 0 && undo.time.is_none());
                 let (objects, name) = (self.clone(), name.name.clone());
                 let (is_applied, may_use_reserve) = (undo.is_applied, undo.may_use_reserve);
                 let write = async move {
-                    let size = object.as_ref().map_or(0, Object::size);
                     let folder = objects.folder(name.bucket(), name.key());
                     if is_below_file || (may_clash && size > 0 && folder.await?.is_some()) {
                         return Ok(Outcome::Blocked(size));

@@ -42,7 +42,7 @@ async function repeat(method, params, signal, onStep) {
 const leftOut = ({ renamed, temporary, earlier, later, thinned, others, blocked }) => [
   others && `Left out: ${many(others, 'file')} that another key has replaced or removed since. See their Versions, or the trash.`,
   renamed && `Left out: ${many(renamed, 'file')} with the same content as a newer file, as after a rename. See the trash.`,
-  blocked && `Left out: ${many(blocked, 'file')} with the name of a newer folder, or in a folder with the name of a newer file. Rename the newer one, and restore again.`,
+  blocked && `Left out: ${many(blocked, 'file')} with the name of a folder, or in a folder with the name of a file. See the trash, rename what is in the way, and restore again.`,
   temporary && `Left out: ${many(temporary, 'file')} named like a lock or a temporary file. See the trash.`,
   earlier && `Left out: ${many(earlier, 'file')} replaced or removed in the two weeks before that time. See Hour by hour.`,
   later && `Left out: ${many(later, 'file')} written after that time, and then replaced or removed. See Hour by hour.`,
