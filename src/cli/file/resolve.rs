@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde_json::json;
@@ -20,6 +21,9 @@ use roundel_base::object::{BucketName, KEY_BYTES_MAX};
 use roundel_service::file::path::{PathKind, Resolved};
 use roundel_wire::jsonrpc::Code;
 
+/// Within this time, a board whose neighbour has died begins to answer from its own files.
+const OUTAGE_NOTICE_TIME: Duration = Duration::from_secs(6);
+
 /// Calls `resolve_paths`. With `trash`, removed files and folders are found too.
 async fn resolve(
     session: &mut Session,
@@ -30,18 +34,26 @@ async fn resolve(
     #[derive(Deserialize)]
     struct Reply {
         paths: Vec<Resolved>,
+        checked: bool,
+        synced_ms: Option<u64>,
     }
     let params = json!({"bucket": bucket.as_str(), "paths": paths, "trash": trash});
-    let reply = match session.call("_resolve_paths", &params).await {
-        // A board that is not updated yet must still take and serve files.
-        Err(failure) if failure.has_code(Code::MethodNotFound) => {
-            return Ok(paths.iter().copied().map(Resolved::unchecked).collect());
+    let deadline = Instant::now() + OUTAGE_NOTICE_TIME;
+    loop {
+        let reply = match session.call("_resolve_paths", &params).await {
+            // A board that is not updated yet must still take and serve files.
+            Err(failure) if failure.has_code(Code::MethodNotFound) => {
+                return Ok(paths.iter().copied().map(Resolved::unchecked).collect());
+            }
+            reply => serde_json::from_str::<Reply>(reply?.get()).ok(),
+        };
+        let reply = reply.filter(|it| it.paths.len() == paths.len());
+        let reply = reply.ok_or_else(|| Failure::failed("the board sent invalid paths"))?;
+        if reply.checked || reply.synced_ms.is_some() || Instant::now() >= deadline {
+            return Ok(reply.paths);
         }
-        reply => reply?,
-    };
-    let rows = serde_json::from_str(reply.get()).map(|it: Reply| it.paths);
-    let rows = rows.ok().filter(|rows| rows.len() == paths.len());
-    rows.ok_or_else(|| Failure::failed("the board sent invalid paths"))
+        tokio::time::sleep(OUTAGE_NOTICE_TIME / 10).await;
+    }
 }
 
 impl Location {

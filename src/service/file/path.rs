@@ -32,7 +32,7 @@ const ENTRIES_PER_PATH: usize = 2;
 /// The pages that are listed of one folder. Names on other pages are looked up one by one.
 const PAGES_MAX: usize = 4;
 
-/// What has a name. A folder hides a file of the same name.
+/// The kind of thing at a path. A folder hides a file of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PathKind {
@@ -72,7 +72,7 @@ pub struct Resolver<'a> {
     folders: BTreeMap<String, Folder>,
 }
 
-/// What has been read of a folder.
+/// The entries of a folder that have been read.
 #[derive(Default)]
 struct Folder {
     lookups: BTreeMap<String, Option<PathKind>>,
@@ -258,6 +258,6 @@ pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Ca
     let rows = unless_offline(resolved.await, None)?;
     let is_checked = rows.is_some() && synced_ms.get().is_none();
     let rows = rows.unwrap_or_else(|| paths.iter().map(|it| Resolved::unchecked(it)).collect());
-    let result = json!({"paths": rows, "checked": is_checked});
+    let result = json!({"paths": rows, "checked": is_checked, "synced_ms": synced_ms.get()});
     Ok(to_raw_value(&result).expect("a JSON value can be serialised"))
 }

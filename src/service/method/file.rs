@@ -138,7 +138,7 @@ pub(super) const METHODS: &[Method] = &[
                 "true: also find removed files; needs the scope write",
             ),
         ]),
-        result: "{paths: [{key, kind, below_file}], checked}",
+        result: "{paths: [{key, kind, below_file}], checked, synced_ms}",
         doc: "Finds the stored spelling of paths, and whether each is a file or a folder. It needs \
               the rights of list_objects.",
         run: Run::BY_NAME,
