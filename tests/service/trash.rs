@@ -277,7 +277,7 @@ fn recorder_is_reported_and_then_refused_while_the_backup_goes_on() {
             json!({"bucket": "camera", "force": true}),
         )
         .await;
-        sleep(SECOND * 30).await;
+        sleep(SECOND * 1_800).await;
         assert!(put("camera/next", vec![0; 2 * MIB]).await);
         assert!(!codes().await.iter().any(|it| it.starts_with("trash")));
     });
@@ -303,10 +303,29 @@ fn recorder_without_a_trash_gets_its_room_back_and_goes_on() {
         insist(0, "set_history", none).await;
         sleep(SECOND * 30).await;
         assert_eq!(removed_count("camera").await, 0);
+        assert!(!record(first).await);
+        sleep(SECOND * 1_800).await;
         for clip in first..first + 60 {
             assert!(record(clip).await, "{clip}");
             sleep(SECOND * 290).await;
         }
+    });
+}
+
+#[test]
+fn recorder_without_a_trash_is_refused_first_while_a_board_is_offline() {
+    run(1, 2, async {
+        add_ring(3).await;
+        set_capacity();
+        assert!(record(0).await);
+        insist(0, "set_history", json!({"bucket": "camera", "keep_s": 0})).await;
+        board(2).kill();
+        sleep(SECOND * 30).await;
+        let mut clip = 1;
+        while clip < 60 && record(clip).await {
+            clip += 1;
+        }
+        assert!(put("laptop/pack", vec![2; 16 * MIB]).await, "{clip}");
     });
 }
 

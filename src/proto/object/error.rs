@@ -62,7 +62,8 @@ pub enum ObjectError {
     #[error(
         "the ring is nearly full, and the trash of the bucket {0} takes much of it, so this \
          bucket takes no uploads; choose Trash on the web page to empty it or to keep none there, \
-         or run `roundel history ring:{0}` with --purge or --keep 0"
+         or run `roundel history ring:{0}` with --purge or --keep 0. Uploads resume once the \
+         room is back, which takes 20 minutes with all boards online"
     )]
     TrashFull(BucketName),
     /// Every board answered, and none has a valid replica of a block.

@@ -1,7 +1,7 @@
 //! Gives a trash to the buckets that lack one, because the last release has created them.
 //!
-//! That waits until every member is online and runs this release. The raise to format 4 then waits
-//! for the end of their trials, so a rollback finds the store as it has left it.
+//! The task waits until every member is online and runs this release. The raise to format 4 then
+//! waits for the end of their trials, so a rollback finds the store as it has left it.
 
 use std::time::Duration;
 

@@ -50,8 +50,9 @@ pub(super) struct HistoryState {
     requested: Mutex<BTreeMap<BucketName, u64>>,
     /// The bytes that the ring held when its lack of room last caused a pass over a bucket.
     counted_at_bytes: Mutex<BTreeMap<BucketName, u64>>,
-    /// The buckets whose last upload this board has refused because of their trash.
-    refused: Mutex<BTreeSet<BucketName>>,
+    /// The buckets whose last upload this board has refused because of their trash, each with
+    /// the last time at which that trash was oversized or could not be freed.
+    refused: Mutex<BTreeMap<BucketName, Time>>,
     /// The reasons why this board's last passes have failed.
     errors: Mutex<BTreeMap<BucketName, String>>,
     /// The texts of the warnings that passes have found, and that are not events yet.

@@ -20,6 +20,9 @@ use crate::health::{Report, is_room_low, stored_bytes};
 /// changes before a trash is counted again.
 const SIGNIFICANT_PART: u64 = 100;
 
+/// The freeing delays within which the blocks of an emptied trash are freed.
+const FREEING_DELAYS: u32 = 3;
+
 /// The sizes that decide about a trash, in bytes.
 #[derive(Clone, Copy, Debug)]
 struct Sizes {
@@ -47,8 +50,8 @@ impl Sizes {
             && self.trash >= self.stored / SIGNIFICANT_PART
     }
 
-    fn effect(self, is_default: bool) -> Option<TrashEffect> {
-        match (self.is_oversized_with(self.left), is_default) {
+    fn effect(self, is_unchosen: bool) -> Option<TrashEffect> {
+        match (self.is_oversized_with(self.left), is_unchosen) {
             (true, true) => Some(TrashEffect::StopsBucket),
             (true, false) => Some(TrashEffect::FillsRing),
             (false, true) if self.is_oversized_with(self.left / 2) => {
@@ -59,15 +62,18 @@ impl Sizes {
     }
 }
 
-fn is_default(history: &History) -> bool {
-    history.settings.is_some_and(|it| it.is_default)
+/// Old files also pile up in a bucket that keeps none, while a board is offline.
+fn is_unchosen(history: &History) -> bool {
+    history
+        .settings
+        .is_some_and(|it| it.is_default || it.keep_s == 0)
 }
 
 impl Histories<'_> {
     /// Checks that a bucket's trash leaves room for an upload of so many bytes.
     ///
     /// # Errors
-    /// [`ObjectError::TrashFull`], or [`ObjectError::Full`] until that trash can be freed.
+    /// [`ObjectError::TrashFull`].
     pub(crate) async fn check_room(
         &self,
         bucket: &BucketName,
@@ -81,27 +87,31 @@ impl Histories<'_> {
         let Some(usage) = usage.ok().filter(|it| it.limited_by.is_some()) else {
             return Ok(());
         };
-        let left = usage.writable_bytes.saturating_sub(bytes);
-        if !is_room_low(stored_bytes(&usage), left / 2) {
+        let (stored, left) = (
+            stored_bytes(&usage),
+            usage.writable_bytes.saturating_sub(bytes),
+        );
+        if !is_room_low(stored, left / 2) {
+            lock(&self.state.refused).remove(bucket);
             return Ok(());
         }
-        self.count_again(bucket, stored_bytes(&usage));
+        self.count_again(bucket, stored);
         self.refresh().await;
-        let known = lock(&self.state.known);
-        let history = known.histories.get(bucket).filter(|it| is_default(it));
-        let mut refused = lock(&self.state.refused);
-        if history.is_some_and(|it| Sizes::of(it, &usage).is_oversized_with(left)) {
-            refused.insert(bucket.clone());
-            return Err(ObjectError::TrashFull(bucket.clone()));
-        }
-        // An emptied trash still takes its room while no space is freed.
-        if usage.freeing_waits_for.is_empty() || !is_room_low(stored_bytes(&usage), left) {
-            refused.remove(bucket);
-        }
-        match usage.limited_by.filter(|_| refused.contains(bucket)) {
-            Some(board) => Err(ObjectError::Full(board)),
-            None => Ok(()),
-        }
+        let (now, freeing_time) = (self.service.now().time, self.delay().await * FREEING_DELAYS);
+        let (known, mut refused) = (lock(&self.state.known), lock(&self.state.refused));
+        let history = known.histories.get(bucket).filter(|it| is_unchosen(it));
+        let is_oversized = history.is_some_and(|it| Sizes::of(it, &usage).is_oversized_with(left));
+        // An emptied trash takes its room until the blocks are freed.
+        let is_blocked = !usage.freeing_waits_for.is_empty();
+        let last = refused
+            .remove(bucket)
+            .map(|at| if is_blocked { now } else { at });
+        let last = last.filter(|at| now.since(*at) < freeing_time && is_room_low(stored, left));
+        let Some(at) = is_oversized.then_some(now).or(last) else {
+            return Ok(());
+        };
+        refused.insert(bucket.clone(), at);
+        Err(ObjectError::TrashFull(bucket.clone()))
     }
 
     /// Has a bucket counted as the ring fills, which may take less than the hour between passes.
@@ -127,7 +137,7 @@ impl Histories<'_> {
             }
             // A ring near one of the marks would otherwise send a notification at each crossing.
             report.undecided.push(format!("{TRASH_KEY}{bucket} "));
-            report.add_all(sizes.effect(is_default(history)).map(|effect| {
+            report.add_all(sizes.effect(is_unchosen(history)).map(|effect| {
                 Room::Trash(LargeTrash {
                     bucket: bucket.to_string(),
                     bytes: sizes.trash,
@@ -143,7 +153,7 @@ mod tests {
     use super::*;
 
     /// The sizes are hundredths of the ring's room.
-    fn effect(trash: u64, files: u64, left: u64, is_default: bool) -> Option<TrashEffect> {
+    fn effect(trash: u64, files: u64, left: u64, is_unchosen: bool) -> Option<TrashEffect> {
         let [trash, files, stored, left] = [trash, files, 100 - left, left].map(|it| it << 30);
         let sizes = Sizes {
             trash,
@@ -151,7 +161,7 @@ mod tests {
             stored,
             left,
         };
-        sizes.effect(is_default)
+        sizes.effect(is_unchosen)
     }
 
     #[test]
