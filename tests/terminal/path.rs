@@ -86,6 +86,15 @@ fn undo_restores_only_one_of_a_file_and_a_folder_that_had_the_same_name() {
 }
 
 #[test]
+fn undo_that_is_blocked_keeps_the_warning() {
+    run(r#"sleep 0.1; then=$(date +%s%3N); sleep 0.1
+        roundel rm -r ring:box/old; put box/old file
+        roundel history ring:box --now | grep warning:
+        exits 0 'left out: 12 files' roundel undo ring:box --as-of $then --yes
+        roundel history ring:box --now | grep warning:"#);
+}
+
+#[test]
 fn restored_bucket_has_a_date() {
     run(r#"roundel rm -r ring:box; roundel undo ring:box --yes
         roundel ls | grep box | grep -v 1970

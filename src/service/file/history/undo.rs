@@ -73,10 +73,10 @@ impl Histories<'_> {
         }
         if done.next.is_none() {
             lock(&self.state.moves).take();
-            // An undo that had to leave everything to another key has not dealt with the warning.
+            // The warning stays if files are blocked, or everything was left to another key.
             let is_void = left.others > 0 && done.restored + done.reverted == 0 && after.is_none();
             let is_answer = is_admin && undo.is_applied && path.is_empty() && !is_void;
-            if let Some(time) = time.filter(|_| is_answer) {
+            if let Some(time) = time.filter(|_| is_answer && left.blocked == 0) {
                 objects.note_undo(bucket, time.wall_ms(), &by).await?;
                 let _ = self.read().await;
                 self.request_pass(bucket);
