@@ -35,10 +35,11 @@ pub(in crate::board::integrity) fn addition(
     let has_letter = |letter| key::rest(key, letter).is_some();
     let is_named = !key.is_own() || has_letter(key::OBJECTS);
     let is_revived = is_named || has_letter(key::BUCKETS) || has_letter(history::RECORDS);
-    let Some(value) = (record.value.as_ref()).filter(|_| *key != Settings::key(None)) else {
+    let Some(value) = &record.value else {
         return Addition::Nothing;
     };
     match ring {
+        _ if *key == Settings::key(None) => return Addition::Nothing,
         Answer::Has(theirs) if !is_named || merge::includes(&theirs, &record.version) => {
             return Addition::Nothing;
         }
