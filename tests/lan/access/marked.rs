@@ -294,6 +294,8 @@ fn outsiders_find_no_mark_in_any_state_of_a_ring() {
     outsiders.assert_kept_out("updated, with a board offline", &nodes[0]);
     nodes[1] = Node::start(&lab, 1);
     wait_for_access(&nodes, "keyed");
+    // The strong keys need a leader before the restarted board has them again.
+    assert_owner_finds_all(&nodes[0]);
 
     nodes[1].call("revoke_node", json!([nodes[0].id])).unwrap();
     wait::until_true("it is out", Duration::from_secs(60), || {
