@@ -1,4 +1,4 @@
-//! What the trash can undo does not ask, and what it cannot undo does.
+//! An action asks for confirmation only if the trash cannot undo it.
 
 use roundel_test_support::browser::Browser;
 use roundel_test_support::namespace::exclusive;
