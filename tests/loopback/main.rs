@@ -10,12 +10,14 @@
 //! | `erase` | boards that are erased or reset |
 //! | `private` | the permissions of the files that commands write |
 //! | `release` | the stores that earlier releases have written |
+//! | `release_ring` | the same for a ring of three with a site |
 
 mod call;
 mod crash;
 mod erase;
 mod private;
 mod release;
+mod release_ring;
 mod ring;
 mod s3;
 mod upnp;

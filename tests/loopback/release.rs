@@ -10,42 +10,54 @@ use roundel_test_support::daemon::{Daemon, Launch};
 use roundel_test_support::process;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use crate::ROUNDEL;
+use crate::release_ring::RINGS;
 use crate::ring::{DEADLINE, free_port};
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores");
+/// Settings for a recorded board. Another run of its test has a board with the same identity.
+pub const NO_DISCOVERY: &str = "[ssdp]\nlisten = false\nsearch = false\nadvertise = false\n";
 
 /// Asserts what a release has stored beyond its predecessor, given the unpacked archive.
 type Check = fn(&Daemon, &Path);
 
 /// The releases, oldest first.
-const RELEASES: [(&str, Check); 6] = [
+const RELEASES: [(&str, Check); 7] = [
     ("c721e6b", check_keys),
     ("9c1cefa", check_strong_keys_and_scripts),
     ("9736fbc", check_files_and_credentials),
     ("9a3e26c", check_history),
     ("59581f1", check_failover),
     ("249249f", check_authors),
+    ("583784b", check_backups),
 ];
 
-fn call(board: &Daemon, method: &str, params: Value) -> Value {
+pub fn call(board: &Daemon, method: &str, params: Value) -> Value {
     let attempt = || board.call(method, params.clone());
     until(method, DEADLINE, || attempt().map_err(|it| it.to_string()))
 }
 
-fn get(board: &Daemon, key: &str) -> Value {
+pub fn get(board: &Daemon, key: &str) -> Value {
     call(board, "get", json!({"key": key}))
 }
 
 /// Returns the status and the body.
-fn download(board: &Daemon, path: &str) -> (u16, String) {
+pub fn download(board: &Daemon, path: &str) -> (u16, String) {
     let response = board.client().get(path).unwrap();
     (response.status, response.body)
 }
 
+/// Returns the element of a list whose `member` has this value.
+pub fn find(list: &Value, member: &str, value: &str) -> Value {
+    let mut elements = list.as_array().into_iter().flatten();
+    let found = elements.find(|it| it[member] == value).cloned();
+    found.unwrap_or_else(|| panic!("no {member} is {value}: {list}"))
+}
+
 /// The output of `yes LINE | head -c 400000`.
-fn repeated(line: &str) -> String {
+pub fn repeated(line: &str) -> String {
     let line = format!("{line}\n");
     line.chars().cycle().take(400_000).collect()
 }
@@ -76,7 +88,7 @@ fn check_files_and_credentials(board: &Daemon, home: &Path) {
     assert_eq!(get(board, "set")["value"], json!(["eggs"]));
     assert_eq!(get(board, "map")["value"], json!({"jam": 2}));
     let keys = call(board, "list_s3_keys", json!({}));
-    assert_eq!(keys["keys"][0]["name"], "laptop");
+    assert_eq!(find(&keys["keys"], "name", "laptop")["scope"], "write");
     let hook: Value = serde_json::from_slice(&fs::read(home.join("hook.json")).unwrap()).unwrap();
     let url = format!("{}?value=1", hook["path"].as_str().unwrap());
     assert_eq!(download(board, &url).0, 200);
@@ -91,7 +103,7 @@ fn versions(board: &Daemon, key: &str) -> Vec<Value> {
     serde_json::from_value(page["versions"].take()).unwrap()
 }
 
-fn check_history(board: &Daemon, _: &Path) {
+pub fn check_history(board: &Daemon, _: &Path) {
     let oldest = |key| {
         let id = versions(board, key).pop().unwrap()["version"].take();
         let path = format!("/files/diary/{key}?version={}", id.as_str().unwrap());
@@ -115,21 +127,45 @@ fn check_authors(board: &Daemon, _: &Path) {
     assert!(author.contains("phone"), "{author}");
 }
 
-/// Opens the store of the last of `releases` twice, and runs the checks of all of them.
-fn open(releases: &[(&str, Check)]) {
-    let (commit, _) = releases.last().unwrap();
+/// Returns the backup in a bucket, and asserts that it has the report of its job.
+pub fn reported_backup(board: &Daemon, bucket: &str) -> Value {
+    let backups = call(board, "get_backups", json!({}));
+    let backup = find(&backups["backups"], "bucket", bucket);
+    let report = ["kind", "computer", "good_ms", "files", "bytes"].map(|it| &backup[it]);
+    let expected = json!(["job", bucket, 1_767_225_600_000_u64, 12, 3_456]);
+    assert_eq!(json!(report), expected, "{backup}");
+    backup
+}
+
+fn check_backups(board: &Daemon, _: &Path) {
+    let desktop = reported_backup(board, "desktop");
+    assert_eq!(desktop["fault"]["state"], "files_unreadable", "{desktop}");
+    assert_eq!(desktop["keys"][0]["name"], "desktop", "{desktop}");
+    assert_eq!(desktop["needs_sheet"], false, "{desktop}");
+    let retired = reported_backup(board, "old-laptop");
+    assert_eq!(retired["state"], "retired", "{retired}");
+    assert_eq!(retired["keys"], json!([]), "{retired}");
+}
+
+/// Unpacks `tests/stores/NAME.tar.gz`.
+pub fn unpack(name: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
-    let home = directory.path();
     let mut tar = process::command("tar");
     tar.args([
         "--no-same-owner",
         "-xzf",
-        &format!("{STORES}/{commit}.tar.gz"),
+        &format!("{STORES}/{name}.tar.gz"),
     ]);
-    assert!(tar.current_dir(home).status().unwrap().success());
-    // Another run of this test has a board with the same identity.
-    let config = "[ssdp]\nlisten = false\nsearch = false\nadvertise = false\n";
-    fs::write(home.join("roundel.toml"), config).unwrap();
+    assert!(tar.current_dir(&directory).status().unwrap().success());
+    directory
+}
+
+/// Opens the store of the last of `releases` twice, and runs the checks of all of them.
+fn open(releases: &[(&str, Check)]) {
+    let (commit, _) = releases.last().unwrap();
+    let directory = unpack(commit);
+    let home = directory.path();
+    fs::write(home.join("roundel.toml"), NO_DISCOVERY).unwrap();
     let launch = Launch::new(ROUNDEL, home.join("data"))
         .cluster(&format!("release-{commit}"))
         .interface("lo")
@@ -152,7 +188,7 @@ fn open(releases: &[(&str, Check)]) {
 fn store_of_each_release_opens_whole() {
     let files = fs::read_dir(STORES).unwrap().map(|it| it.unwrap().path());
     let archives = files.filter(|it| it.extension().is_some_and(|it| it == "gz"));
-    assert_eq!(archives.count(), RELEASES.len());
+    assert_eq!(archives.count(), RELEASES.len() + RINGS.len());
     std::thread::scope(|scope| {
         for last in 0..RELEASES.len() {
             scope.spawn(move || open(&RELEASES[..=last]));

@@ -4,38 +4,14 @@
 #
 # usage: tests/stores/record.sh COMMIT [PROGRAM]
 #
-# Without PROGRAM, it builds that commit. Add each new release to `releases`, with steps for what it
-# can store. Never record a release again: its store stands for those on owners' disks.
+# Without PROGRAM, it builds that commit. Add each new release to `releases` in recorder.sh, and
+# here the steps for what it can store. Never record a release again: its store stands for those on
+# owners' disks.
 set -eu
 
-releases="c721e6b 9c1cefa 9736fbc 9a3e26c 59581f1 249249f"
-commit=${1:?usage: tests/stores/record.sh COMMIT [PROGRAM]}
-script=$(realpath "$0")
-root=${script%/tests/stores/*}
-program=${2:+$(realpath "$2")}
-
-if [ -z "$program" ]; then
-    # Below this checkout, Cargo would take an early release for a member of its workspace.
-    source=$(mktemp -d) built=$root/target/releases/$commit
-    trap 'rm -rf "$source"' EXIT
-    git -C "$root" archive "$commit" | tar -xC "$source"
-    cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$built"
-    rm -rf "$source"
-    program=$built/debug/roundel
-fi
-if [ "${3:-}" != --in-namespace ]; then
-    exec unshare --map-root-user --net "$script" "$commit" "$program" --in-namespace
-fi
-
-# since RELEASE: succeeds if the recorded commit is that release or a later one.
-since() {
-    case " $releases " in *" $1 "*) ;; *) exit 2 ;; esac
-    case "$1${releases#*"$1"}" in *"$commit"*) ;; *) return 1 ;; esac
-}
-
-call() {
-    "$program" call "$@" >/dev/null
-}
+suffix=
+# shellcheck source=tests/stores/recorder.sh
+. "$(dirname "$0")/recorder.sh"
 
 start() {
     "$program" run --interface lo --data data --cluster "release-$commit" --name attic \
@@ -48,7 +24,6 @@ start() {
     exit 1
 }
 
-ip link set lo up
 work=$(mktemp -d)
 cd "$work"
 board=
@@ -99,10 +74,18 @@ if since 249249f; then
     token=$("$program" key token --name phone --scope write --expires never)
     echo signed | "$program" cp - ring:diary/july --token "$token"
 fi
+if since 583784b; then
+    for bucket in desktop old-laptop; do
+        call make_s3_key "{\"scope\": \"write\", \"name\": \"$bucket\", \"bucket\": \"$bucket\"}"
+        report_backup "$bucket"
+    done
+    call confirm_sheet '{"bucket": "desktop"}'
+    call retire_backup '{"bucket": "old-laptop"}'
+fi
 
 # As after a power cut, the last writes are only in the journal.
 sed -n 's/^ready .* id=\([0-9a-f]*\).*/\1/p' ready >id
 kill -s KILL "$board"
 wait "$board" || board=
 rm -f ready value video
-tar -c --sparse --sort=name --owner=0 --group=0 -- * | gzip -9n >"$root/tests/stores/$commit.tar.gz"
+pack
