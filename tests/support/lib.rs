@@ -14,6 +14,7 @@
 //! | [`lab`] | boards on a LAN of network namespaces, with faults |
 //! | [`namespace`] | isolating a test from the host's network and mounts |
 //! | [`process`] | starting, measuring and ending any child process |
+//! | [`release`] | the programs of earlier releases |
 //! | [`wait`] | waiting for a condition with a deadline |
 
 pub mod browser;
@@ -26,6 +27,7 @@ pub mod inbox;
 pub mod lab;
 pub mod namespace;
 pub mod process;
+pub mod release;
 pub mod wait;
 
 /// The folder of a `restic` whose repositories are quick to open. It belongs first in `PATH`.

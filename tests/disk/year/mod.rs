@@ -20,7 +20,7 @@ mod owner;
 
 use std::net::{SocketAddrV4, TcpListener};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -33,7 +33,8 @@ use rand::{RngExt, SeedableRng};
 use roundel_test_support::inbox::Inbox;
 use roundel_test_support::lab::router::{Internet, Router};
 use roundel_test_support::lab::{Lab, node};
-use roundel_test_support::namespace::{self, isolated};
+use roundel_test_support::namespace::isolated;
+use roundel_test_support::release::previous_binary;
 use roundel_test_support::wait::poll;
 
 use self::family::Family;
@@ -41,7 +42,6 @@ use self::mishap::MISHAPS;
 use crate::ROUNDEL;
 use crate::house::{GRACE_TIME, House, TIME_MAX};
 
-const PREVIOUS_RELEASE: &str = "583784b";
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -277,19 +277,6 @@ fn live(seed: u64, boards: usize, previous: &Path) {
     ));
     assert!(photos > 24 && counts > 100);
     year.audit_year(footprint);
-}
-
-/// Returns the program of the previous release, which is built from the repository's history.
-fn previous_binary() -> PathBuf {
-    if let Some(path) = std::env::var_os("ROUNDEL_PREVIOUS_BINARY") {
-        return path.into();
-    }
-    let root = env!("CARGO_MANIFEST_DIR");
-    let directory = format!("{root}/target/{PREVIOUS_RELEASE}");
-    let script = "mkdir -p \"$1\" && git -C \"$0\" archive \"$2\" | tar -xC \"$1\" && cd \"$1\" && \
-        CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --target-dir target --bin roundel";
-    namespace::run("sh", &["-c", script, root, &directory, PREVIOUS_RELEASE]);
-    format!("{directory}/target/debug/roundel").into()
 }
 
 #[test]
