@@ -7,13 +7,13 @@
 //!
 //! | Front end | Offers |
 //! |---|---|
-//! | [`s3`](roundel_s3), [`webdav`](roundel_webdav) | files, to backup programs and as a drive |
-//! | [`restic`](roundel_restic) | the files inside a backup, to the web page |
-//! | [`media`](roundel_media) | public files, to televisions |
-//! | [`etcd`](roundel_etcd) | strong keys, to etcd's clients |
-//! | [`decube`](roundel_decube) | deltas of counters, sets and maps, to foreign peers |
-//! | [`site`](roundel_site) | links to other rings, and off-site copies |
-//! | [`council`](roundel_council) | keys on which several sites agree |
+//! | [`s3`], [`webdav`] | files, to backup programs and as a drive |
+//! | [`restic`] | the files inside a backup, to the web page |
+//! | [`media`] | public files, to televisions |
+//! | [`etcd`] | strong keys, to etcd's clients |
+//! | [`decube`] | deltas of counters, sets and maps, to foreign peers |
+//! | [`site`] | links to other rings, and off-site copies |
+//! | [`council`] | keys on which several sites agree |
 //!
 //! This page describes the architecture: the layers, the contract between them, and the
 //! invariants. `docs/developing/decisions.md` gives the reasons and the rejected alternatives.
@@ -79,7 +79,7 @@
 //!
 //! # Layers
 //!
-//! Each layer is a crate in its own folder of `src/`, and `src/export/` lists its public names. Its
+//! Each layer is a crate in its own folder of `src/`, whose names may change in any release. Its
 //! `Cargo.toml` lists the layers that it may use, so the compiler keeps sockets, the database and
 //! upper layers out of `proto`. Imports point strictly downward, and layers of the same height do
 //! not import each other. `tests/tidy` enforces both rules, and refuses clocks, sockets, files and
@@ -128,7 +128,8 @@
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | witnesses, disk probes, the scrub, evidence of health | `proto/board/integrity/` |
 //! | one board of two alone; the ring's address | `proto/board/pair/`; `service/failover/` |
-//! | the problems, their wording, and the verdict | `service/health/` |
+//! | the problems and their wording; the verdict | `base/health/`; `service/health/` |
+//! | old stored forms; what the last release needs | `migrate` in each crate |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
@@ -200,7 +201,9 @@
 //! - No payload of a link or datagram is parsed before its tag is verified, and none is accepted
 //!   twice. The cluster key leaves a board only encrypted for another board, or when the owner
 //!   exports it.
-//! - Boards that both support protocol 5 send each other no key or value in clear text.
+//! - Boards send each other no key or value in clear text.
+//! - A board links only to its own release and the last one. It opens the data of every release,
+//!   and stores nothing that the last one cannot read.
 //! - A board that adopts another ring's cluster key brings no password or session with it.
 //! - Unless a ring is open, it stores no bucket and no secret before it has an owner, and a board
 //!   that has had an owner stays closed to the LAN in every state.
@@ -209,9 +212,14 @@
 //! - An idle ring whose membership does not change writes to disk only for its daily scrub, and
 //!   to count the hours while a trash ages.
 
-mod export;
-
-pub use export::*;
+pub use {
+    roundel_base as base, roundel_cli as cli, roundel_config as config, roundel_council as council,
+    roundel_decube as decube, roundel_etcd as etcd, roundel_media as media, roundel_node as node,
+    roundel_proto as proto, roundel_restic as restic, roundel_runtime as runtime, roundel_s3 as s3,
+    roundel_script as script, roundel_security as security, roundel_service as service,
+    roundel_site as site, roundel_telemetry as telemetry, roundel_webdav as webdav,
+    roundel_wire as wire,
+};
 
 // Only the bench uses these. They cannot be dev-dependencies, because those cannot be optional.
 #[cfg(feature = "bench")]

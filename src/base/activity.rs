@@ -1,13 +1,8 @@
 //! The service state of a board, and the boards that its ring has excluded.
-//!
-//! The layers share these values, but they are not part of the stable interface.
 //! `proto/board/activity` computes them.
 
 use crate::endpoint::Name;
 use crate::id::Id;
-
-/// The counter in which an overview carries the [`Activity`], unless the board serves.
-const COUNTER: &str = "activity";
 
 /// The service state of a board.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,40 +35,20 @@ pub enum Wait {
     Quorum,
 }
 
-/// Each activity with its name in the API. The index is the value of [`COUNTER`].
-const ALL: [(Activity, &str); 9] = [
-    (Activity::Serves, "serves"),
-    (Activity::Out, "out"),
-    (Activity::Waits(Wait::Ring), "waits_for_ring"),
-    (Activity::Waits(Wait::Acceptance), "waits_for_acceptance"),
-    (Activity::Waits(Wait::Data), "waits_for_data"),
-    (Activity::Waits(Wait::Decision), "waits_for_decision"),
-    (Activity::Waits(Wait::Peer), "waits_for_peer"),
-    (Activity::Waits(Wait::Comparison), "waits_for_comparison"),
-    (Activity::Waits(Wait::Quorum), "waits_for_quorum"),
-];
-
 impl Activity {
-    /// Returns the activity that the counters of an overview report.
-    pub fn of(counters: &[(&str, u64)]) -> Self {
-        let counter = counters.iter().find(|(name, _)| *name == COUNTER);
-        let known = counter.and_then(|(_, index)| ALL.get(*index as usize));
-        known.map_or(Activity::Serves, |(activity, _)| *activity)
-    }
-
-    /// Returns the counter that [`Activity::of`] reads.
-    pub fn counter(self) -> Option<(&'static str, u64)> {
-        (self != Activity::Serves).then(|| (COUNTER, self.index() as u64))
-    }
-
     /// Returns the name in the API.
     pub fn as_str(self) -> &'static str {
-        ALL[self.index()].1
-    }
-
-    fn index(self) -> usize {
-        let index = ALL.iter().position(|(activity, _)| *activity == self);
-        index.expect("every activity is listed")
+        match self {
+            Activity::Serves => "serves",
+            Activity::Out => "out",
+            Activity::Waits(Wait::Ring) => "waits_for_ring",
+            Activity::Waits(Wait::Acceptance) => "waits_for_acceptance",
+            Activity::Waits(Wait::Data) => "waits_for_data",
+            Activity::Waits(Wait::Decision) => "waits_for_decision",
+            Activity::Waits(Wait::Peer) => "waits_for_peer",
+            Activity::Waits(Wait::Comparison) => "waits_for_comparison",
+            Activity::Waits(Wait::Quorum) => "waits_for_quorum",
+        }
     }
 }
 
@@ -101,21 +76,37 @@ pub struct ExcludedBoard {
     pub is_running: bool,
 }
 
-/// The calls about cluster keys for which the released `Call` has no variant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyCall {
-    /// Rotates the cluster key, and ends all earlier ones at once.
-    RotateNow,
-    /// Confirms the ring, but only if every member takes the new cluster key.
-    ConfirmAll,
-    /// Closes a ring that is not confirmed, because it has an owner's files or password.
-    Close,
-    /// Lets a board pair that has waited for a search for files, which has found none.
-    ResumePairing,
-    /// Makes a board that is out a ring of its own.
-    StartNewRing,
-    /// Lists the [`ExcludedBoard`]s.
-    Excluded,
-    /// Lists the [`Outsiders`](crate::outsider::Outsiders).
-    Outsiders,
+/// The boards that wait to join a ring, or are kept out of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Admission {
+    /// This board has asked a ring to accept it.
+    pub is_asking: bool,
+    /// The board is closed until a ring accepts it, whether one is there or not.
+    pub is_released: bool,
+    /// The cluster key lets the members pair that are not closed.
+    pub has_pairing_key: bool,
+    /// That ring has already accepted a member of this board's own.
+    pub is_left_behind: bool,
+    /// The boards that have asked this ring.
+    pub waiting_count: usize,
+    /// The known boards that are running, but are refused or have another cluster key.
+    pub excluded_count: usize,
+    /// The other rings of this cluster name on the LAN.
+    pub other_ring_count: usize,
+}
+
+/// The evidence on whether a board has lost its peers, or its own connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Uplink {
+    /// The board reaches none of the other members, and no router.
+    pub is_isolated: bool,
+    /// A router has answered it at some time since its start.
+    pub has_had_router: bool,
+    /// Its router usually answers, but has not done so steadily since the other members vanished.
+    /// What the board believes about its ring is then probably wrong.
+    pub is_cut_off: bool,
+    /// The times within the last hour that it lost both the other members and the router.
+    pub own_drop_count: usize,
+    /// The times that it lost them while the router answered.
+    pub peer_drop_count: usize,
 }

@@ -1,7 +1,6 @@
 //! The values with which boards probe their disks, scrub their data and report the results.
 //!
-//! The layers share them, but they are not part of the stable interface. `proto/board/integrity`
-//! describes the protocol.
+//! `proto/board/integrity` describes the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -135,10 +134,10 @@ pub enum Finding {
     BoardRemoved(String),
     /// The disk refuses blocks of files, and enough other boards take them. This is no problem.
     FullAsAccepted,
-    /// This many files have a block that no online board has. Needs protocol 8.
+    /// This many files have a block that no online board has.
     FilesOffline(u64),
     /// This many records that the ring has removed are kept, with this many bytes of blocks. This
-    /// is a problem only while a disk is full. Needs protocol 8.
+    /// is a problem only while a disk is full.
     Kept(u64, u64),
 }
 
@@ -169,7 +168,7 @@ pub struct DamagedFile {
     /// `BUCKET/KEY`.
     pub name: String,
     /// The lost bytes. The last range may include intact ones if there are many gaps. Empty if an
-    /// offline board may have them, which needs protocol 8.
+    /// offline board may have them.
     pub lost: Vec<Range<u64>>,
 }
 
@@ -192,7 +191,7 @@ pub enum Action {
     Restore(String),
     /// Stores whether the owner accepts two replicas for files, or wants three.
     AcceptTwoReplicas(bool),
-    /// Stops reporting one kind of past event, and deletes nothing. Needs protocol 8.
+    /// Stops reporting one kind of past event, and deletes nothing.
     Dismiss(Dismissal),
 }
 

@@ -9,13 +9,6 @@ use super::access::Access;
 use super::endpoint::{Name, SocketAddr};
 use super::id::Id;
 
-/// The counter of an overview that is present while another ring has yet to accept the board.
-pub const COUNTER_AWAITS_ADMISSION: &str = "awaits_admission";
-/// The counter that is present as well if that ring has accepted one of the board's members.
-pub const COUNTER_LEFT_BEHIND: &str = "left_behind";
-/// The counter of the boards that wait for this ring to accept them.
-pub const COUNTER_BOARDS_WAITING: &str = "boards_waiting";
-
 /// Identifies a cluster key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyName {
@@ -154,10 +147,6 @@ pub struct KeyView {
     /// Boards that have not yet acknowledged the next key, or a change of [`Privacy`].
     pub waiting: Vec<Id>,
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::JoinRequestView as AskingView;
 
 #[cfg(test)]
 mod tests {

@@ -95,9 +95,6 @@ pub const CONNECTIONS_MAX: usize = 256;
 /// TLS handshakes per second with all unauthenticated clients together. Each takes about 3 ms of a
 /// Pi Zero's CPU.
 pub const TLS_HANDSHAKES_MAX: u32 = 64;
-#[doc(hidden)]
-#[deprecated = "not used: sources take turns at handshakes"]
-pub const TLS_HANDSHAKES_PER_SOURCE_MAX: u32 = 8;
 /// Depth of a JSON document.
 pub const JSON_DEPTH_MAX: usize = 64;
 /// Depth of a JSON reply. A batch of every board's pages of items has seven levels around a value,
@@ -346,7 +343,7 @@ pub const SUSPECT_FANOUT_MAX: usize = 128;
 /// Client operations in progress on one board; more are refused with -32003.
 pub const OPERATIONS_MAX: usize = 8_192;
 /// Blocks of files that a board reads at the same time. Those of two boards and of a handoff
-/// together fit the queue of an older release's link.
+/// together fit the queue of a link.
 pub const OBJECT_BLOCKS_MAX: usize = 6;
 /// Blocks of files that a board writes at the same time. One half shares the syncs of a replica
 /// while the other half is on its way.
@@ -478,16 +475,3 @@ pub const CONFIG_PROBLEMS_MAX: usize = 16;
 pub const PROBLEM_CHARS_MAX: usize = 400;
 /// Bytes read from the problem file that start scripts write.
 pub const PROBLEM_FILE_BYTES_MAX: u64 = 64 * 1_024;
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{
-    CLOCK_SAMPLE_AGE_MAX as CLOCK_HEARD_TIME_MAX, JOIN_REQUESTS_MAX as ASKING_MAX,
-    KEEP_ALIVE_SECONDS as IDLE_SECONDS_TOLD, KEYRING_RETRY_INTERVAL as KEYRING_AGAIN_TIME,
-    LINK_STALL_TIME_MAX as LINK_UNTAKEN_TIME_MAX, REMOVAL_VOTE_INTERVAL as GIVE_UP_PERIOD,
-    REMOVAL_VOTE_TIME_MAX as GIVE_UP_VOTE_TIME_MAX, SUSPECT_FANOUT_MAX as SUSPECT_TOLD_MAX,
-    UNAUTHENTICATED_BODIES_BYTES_MAX as STRANGERS_BODIES_BYTES_MAX,
-    UNAUTHENTICATED_HEAVY_REQUESTS_MAX as STRANGERS_HEAVY_REQUESTS_MAX,
-    UNAUTHENTICATED_REPLIES_BYTES_MAX as STRANGERS_ANSWERS_HELD_BYTES_MAX,
-    UNAUTHENTICATED_REQUESTS_MAX as STRANGERS_REQUESTS_MAX,
-};

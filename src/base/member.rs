@@ -2,10 +2,6 @@
 //! parameters of their cluster.
 //!
 //! `proto/roster` has the rules for merging the rosters of two boards.
-//!
-//! A board lists its protocols from 4 on in its version string, as in
-//! `0.2.0+3fa9c1d+p4.5.6.7.8.9.10`. Older releases could not parse a new field, but they forward
-//! that string, so all boards know the protocols of offline members.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -109,10 +105,8 @@ pub struct Contact {
     pub renewal: u32,
     /// The board's address for HTTP, HTTPU and frames.
     pub endpoint: SocketAddr,
-    /// The software version; at most [`limit::VERSION_BYTES_MAX`]. From protocol 5 on, the version
-    /// is followed by [`Contact::PROTOCOLS_MARK`] and protocol numbers separated by dots, as in
-    /// `0.1.0+p5`. Older boards store and forward this text, so every board knows the protocols of
-    /// members that are offline or that it has no link to.
+    /// The software version; at most [`limit::VERSION_BYTES_MAX`]. For the last release, it is
+    /// followed by [`Contact::PROTOCOLS_MARK`] and a list of protocols (`proto/migrate/hello`).
     #[serde(deserialize_with = "deserialize_version")]
     pub version: String,
 }
@@ -125,12 +119,6 @@ impl Contact {
     pub fn release(&self) -> &str {
         let parts = self.version.rsplit_once(Contact::PROTOCOLS_MARK);
         parts.map_or(&self.version, |(release, _)| release)
-    }
-
-    /// Returns whether the board's software lists this protocol; 2 and 3 are never listed.
-    pub fn lists_protocol(&self, protocol: u8) -> bool {
-        let parts = self.version.rsplit_once(Contact::PROTOCOLS_MARK);
-        parts.is_some_and(|(_, list)| list.split('.').any(|it| it.parse() == Ok(protocol)))
     }
 }
 
@@ -232,16 +220,6 @@ impl fmt::Debug for IncarnationId {
             .try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
-
-impl Standing {
-    crate::renamed! {
-        holds => is_storage_member(Self) -> bool;
-        struck_off => after_removal(Self) -> Standing;
-    }
-}
-
-#[doc(hidden)]
-pub use self::IncarnationId as Life;
 
 #[cfg(test)]
 mod tests {

@@ -1,20 +1,10 @@
 //! Reports about boards that use this cluster name but are not members of this ring.
 //!
-//! The layers share these values, but they are not part of the stable interface. They come from
-//! hellos that are not authenticated. `proto/board/outsider` collects them.
+//! They come from hellos that are not authenticated. `proto/board/outsider` collects them.
 
 use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;
 use crate::member::ClusterId;
-
-/// The outsiders that concern the owner.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outsiders {
-    /// One board of each other ring.
-    pub rings: Vec<OtherRing>,
-    /// The waiting boards that run an earlier release and bring data.
-    pub older: Vec<Id>,
-}
 
 /// A ring of this cluster name that has its own cluster key, and does not ask to join.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! The values with which one board of two carries on without the other.
 //!
-//! The layers share them, but they are not part of the stable interface. `proto/board/pair`
-//! describes the protocol.
+//! `proto/board/pair` describes the protocol.
 
 use serde::{Deserialize, Serialize};
 

@@ -73,7 +73,3 @@ impl Reply {
         }
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::QueryId as AskId;

@@ -15,7 +15,7 @@ use super::limit;
 /// Anybody who may read the board's status can see it, so it never quotes the contents of a key
 /// file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
+pub struct StartupProblem {
     /// The path of the affected file as it was given, or `None` if no file is involved.
     pub file: Option<String>,
     /// The line, counted from 1. `None` if it is unknown or the whole file is affected.
@@ -26,10 +26,10 @@ pub struct Problem {
     pub remedy: String,
 }
 
-impl Problem {
+impl StartupProblem {
     /// Creates a problem of a file, or of one of its lines.
     pub fn of_file(file: &str, line: Option<usize>, reason: &str, remedy: &str) -> Self {
-        Problem {
+        StartupProblem {
             file: Some(sanitize(file)),
             line,
             reason: sanitize(reason),
@@ -42,7 +42,7 @@ impl Problem {
     pub fn from_line(line: &str) -> Option<Self> {
         let line = sanitize(line.trim());
         let (reason, remedy) = line.split_once("; ").unwrap_or((&line, ""));
-        (!reason.is_empty()).then(|| Problem {
+        (!reason.is_empty()).then(|| StartupProblem {
             file: None,
             line: None,
             reason: reason.to_owned(),
@@ -52,14 +52,12 @@ impl Problem {
 
     /// Returns the code of a line that begins with `[CODE]` or `[CODE INSTANCE]`, and the instance,
     /// which tells several problems of one code apart.
-    #[doc(hidden)]
     pub fn label(&self) -> Option<(&str, &str)> {
         let (label, _) = self.split_label()?;
         Some(label.split_once(' ').unwrap_or((label, "")))
     }
 
     /// Returns the reason without its label.
-    #[doc(hidden)]
     pub fn description(&self) -> &str {
         self.split_label().map_or(&self.reason, |(_, rest)| rest)
     }
@@ -73,7 +71,7 @@ impl Problem {
     }
 }
 
-impl Serialize for Problem {
+impl Serialize for StartupProblem {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut fields = serializer.serialize_struct("Problem", 4)?;
         fields.serialize_field("file", &self.file)?;
@@ -84,7 +82,7 @@ impl Serialize for Problem {
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for StartupProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.file, self.line) {
             (Some(file), Some(line)) => write!(f, "{file}, line {line}: ")?,
@@ -119,30 +117,32 @@ mod tests {
 
     #[test]
     fn problem_displays_its_location_and_remedy() {
-        let of = |line| Problem::of_file("a.toml", line, "this is wrong", "mend it").to_string();
+        let of =
+            |line| StartupProblem::of_file("a.toml", line, "this is wrong", "mend it").to_string();
         assert_eq!(of(Some(3)), "a.toml, line 3: this is wrong; mend it");
         assert_eq!(of(None), "a.toml: this is wrong; mend it");
     }
 
     #[test]
     fn script_line_splits_into_reason_and_remedy() {
-        let problem = Problem::from_line("data: damaged; write it; anew\n").unwrap();
+        let problem = StartupProblem::from_line("data: damaged; write it; anew\n").unwrap();
         assert_eq!((problem.file.clone(), problem.line), (None, None));
         assert_eq!(problem.reason, "data: damaged");
         assert_eq!(problem.remedy, "write it; anew");
         assert_eq!(problem.to_string(), "data: damaged; write it; anew");
-        assert_eq!(Problem::from_line("boot: gone").unwrap().remedy, "");
-        assert_eq!(Problem::from_line(" \n"), None);
+        assert_eq!(StartupProblem::from_line("boot: gone").unwrap().remedy, "");
+        assert_eq!(StartupProblem::from_line(" \n"), None);
     }
 
     #[test]
     fn label_of_a_line_is_its_code_and_is_never_shown() {
-        let problem = Problem::from_line("[disk_cloned WD 2] it is [a] clone; unplug it").unwrap();
+        let problem =
+            StartupProblem::from_line("[disk_cloned WD 2] it is [a] clone; unplug it").unwrap();
         assert_eq!(problem.label(), Some(("disk_cloned", "WD 2")));
         assert_eq!(problem.to_string(), "it is [a] clone; unplug it");
         assert_eq!(serde_json::json!(problem)["reason"], "it is [a] clone");
         assert_eq!(
-            Problem::of_file("a", None, "[table] is unknown", "").label(),
+            StartupProblem::of_file("a", None, "[table] is unknown", "").label(),
             None
         );
     }
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn problem_is_truncated_and_has_no_control_characters() {
         let long = format!("\u{1b}[2Ja\n{}", "x".repeat(4 * limit::PROBLEM_CHARS_MAX));
-        let problem = Problem::of_file(&long, None, &long, &long);
+        let problem = StartupProblem::of_file(&long, None, &long, &long);
         for text in [
             problem.file.as_ref().unwrap(),
             &problem.reason,

@@ -168,8 +168,9 @@ pub struct CopyStatus {
     pub problem: Option<CopyProblem>,
 }
 
-/// The reason why a copy is not complete.
+/// The reason why a copy is not complete. `migrate` encodes the last three variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum CopyProblem {
     /// This many objects wait for the owner to accept their removal or replacement.
     Held(u64),
@@ -191,59 +192,34 @@ pub enum CopyProblem {
     Remote(String),
     /// The ring that makes the copy could not read or write it, for this reason.
     Local(String),
+    /// The copy has room, but not for the file with this key.
+    #[serde(skip)]
+    TooLarge(String),
+    /// Much of the copy has changed since this time, in milliseconds since 1970.
+    #[serde(skip)]
+    Changed(u64),
+    /// The copy differs from a source that may be out of date, and does not follow it.
+    #[serde(skip)]
+    SourceOutdated,
 }
 
-/// Begins the reason that names a file without room. Older sites know no other variants.
-const NO_ROOM: &str = "there is no room for ";
 /// The reason why a router forwards no port, although it would accept the request.
-#[doc(hidden)]
 pub const CARRIER_NAT: &str = "your provider shares one IPv4 address among its customers";
 /// The same for a router whose outside address is private. Some report none instead.
-#[doc(hidden)]
 pub const NO_PUBLIC_ADDRESS: &str = "it has no address on the internet";
-/// Begins the reason that passes the warning of a copy's history to its source.
-const CHANGED: &str = "much has changed since ";
-/// The reason of a copy that does not follow a source which may be out of date.
-const OUTDATED: &str = "edits and removals wait for the other board of the source";
 
-#[doc(hidden)]
 impl CopyProblem {
     /// Returns the problem of a copy that has room, but not for the file with this key.
     pub fn too_large(key: &str) -> Self {
-        CopyProblem::Local(format!("{NO_ROOM}{key:.200}"))
-    }
-
-    /// Returns the key of a [`CopyProblem::too_large`].
-    pub fn large_key(&self) -> Option<&str> {
-        match self {
-            CopyProblem::Local(reason) => reason.strip_prefix(NO_ROOM),
-            _ => None,
-        }
-    }
-
-    /// Returns the report that much of a copy has changed since a time, in milliseconds since 1970.
-    pub fn changed(time_ms: u64) -> Self {
-        CopyProblem::Local(format!("{CHANGED}{time_ms}"))
-    }
-
-    /// Returns the time of a [`CopyProblem::changed`].
-    pub fn changed_ms(&self) -> Option<u64> {
-        match self {
-            CopyProblem::Local(reason) => reason.strip_prefix(CHANGED)?.parse().ok(),
-            _ => None,
-        }
-    }
-
-    /// Returns the problem of a copy that differs from a source which may be out of date.
-    pub fn outdated_source() -> Self {
-        CopyProblem::Local(OUTDATED.to_owned())
+        CopyProblem::TooLarge(format!("{key:.200}"))
     }
 
     /// Returns whether the problem may pass by itself soon.
     pub fn is_passing(&self) -> bool {
-        matches!(self, CopyProblem::Remote(_) | CopyProblem::Local(_))
-            && self.large_key().is_none()
-            && *self != Self::outdated_source()
+        matches!(
+            self,
+            CopyProblem::Remote(_) | CopyProblem::Local(_) | CopyProblem::Changed(_)
+        )
     }
 }
 

@@ -44,7 +44,6 @@ pub const META_OTHERS: &str = "others";
 /// store to format 3, which may hold own keys. It is never removed.
 pub const META_RAISED: &str = "raised";
 /// Like [`META_RAISED`], for store format 4.
-#[doc(hidden)]
 pub const META_HISTORY: &str = "history";
 /// Meta name of the removed boards that may return with files.
 pub const META_AWAITED: &str = "awaited";
@@ -297,7 +296,3 @@ impl StoreError {
         !matches!(self, StoreError::Indeterminate(_))
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::ItemFilter as Which;

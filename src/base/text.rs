@@ -31,15 +31,6 @@ pub fn counted(count: impl Display, noun: &str) -> String {
     }
 }
 
-/// Returns the sentences of a text that its summary does not repeat. A released name, kept for
-/// programs that use it.
-#[doc(hidden)]
-pub fn details(text: &str, summary: &str) -> String {
-    let sentences = text.split_inclusive(". ");
-    let rest = String::from_iter(sentences.filter(|it| !summary.contains(it.trim_end())));
-    rest.trim_end().to_owned()
-}
-
 /// Strips a leading byte-order mark, if there is one.
 pub fn without_mark(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes)

@@ -51,8 +51,7 @@ pub fn item_digest(key: &Key, version: Version) -> u128 {
     u128::from_be_bytes(digest[..16].try_into().expect("sixteen bytes of a digest"))
 }
 
-/// One of the sums that a tree keeps. Not part of the stable interface.
-#[doc(hidden)]
+/// One of the sums that a tree keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Sum {
     /// All items of a cell.
@@ -134,7 +133,6 @@ impl Tree {
     }
 
     /// Returns any sum.
-    #[doc(hidden)]
     pub fn sum(&self, sum: Sum) -> u128 {
         match sum {
             Sum::Cell(cell) => self.cells.get(cell.0),
@@ -144,7 +142,6 @@ impl Tree {
     }
 
     /// Sets any sum.
-    #[doc(hidden)]
     pub fn set_sum(&mut self, sum: Sum, digest: u128) {
         match sum {
             Sum::Cell(cell) => self.cells.set(cell.0, digest),
@@ -154,7 +151,6 @@ impl Tree {
     }
 
     /// Returns whether all sums describe the same items as the cells.
-    #[doc(hidden)]
     pub fn is_consistent(&self) -> bool {
         let of_blocks = KeyRange::all().filter(|it| it.has_blocks());
         let of_blocks = of_blocks.fold(0, |sum, it| self.ranges.get(it.0).wrapping_add(sum));
@@ -162,7 +158,6 @@ impl Tree {
     }
 
     /// Returns the tree of all items except the blocks of files.
-    #[doc(hidden)]
     pub fn without_file_blocks(&self) -> Tree {
         let mut rest = Tree::default();
         for index in 0..=u16::MAX {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::client::address;
 use crate::client::args::ClientArgs;
 use crate::client::authority::Authority;
-use crate::client::rpc::{Client, RpcError};
+use crate::client::rpc::Client;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::file::session::failure_of;
@@ -17,7 +17,6 @@ use crate::output::out::{Out, escaped, note};
 use roundel_base::text;
 use roundel_base::time::WallTime;
 use roundel_service::certificate::PEM_BYTES_MAX;
-use roundel_wire::jsonrpc::Code;
 
 /// The note after a revocation, and after the end of a leaked cluster key.
 pub(crate) const AUTHORITY_REPLACED: &str = "the ring's certificate authority is replaced. Give \
@@ -75,15 +74,15 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
             let texts: Result<Vec<_>, _> = files.iter().map(|it| read(it)).collect();
             let params = json!({"pem": texts?.join("\n")});
             let mut board = target::connect(client).await?.confidential().await?;
-            call(&mut board, "_set_certificate", params).await?
+            call(&mut board, "set_certificate", params).await?
         }
         Verb::Show(_) => {
             let mut board = target::connect(client).await?;
-            call(&mut board, "_get_certificate", json!({})).await?
+            call(&mut board, "get_certificate", json!({})).await?
         }
         Verb::Remove(_) => {
             let mut board = target::connect(client).await?;
-            call(&mut board, "_remove_certificate", json!({})).await?
+            call(&mut board, "remove_certificate", json!({})).await?
         }
     };
     for warning in result["warnings"]
@@ -112,7 +111,7 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
 async fn print_authority(args: &ClientArgs, drop_old: bool, out: &mut Out) -> Result<(), Failure> {
     let mut board = target::connect(args).await?;
     if drop_old {
-        board.call("_drop_old_certificates", &json!({})).await?;
+        board.call("drop_old_certificates", &json!({})).await?;
     }
     let address = address::of_board(&mut board).await?.to_string();
     let authority = Authority::fetch(&mut board, &address)
@@ -167,11 +166,5 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 async fn call(board: &mut Client, method: &str, params: Value) -> Result<Value, Failure> {
-    let result = board.call_as(method, &params).await;
-    result.map_err(|error| match &error {
-        RpcError::Answer(it) if it.code == Code::MethodNotFound.number() => {
-            failure_of(error).with_what("this board's release cannot import a certificate")
-        }
-        _ => failure_of(error),
-    })
+    board.call_as(method, &params).await.map_err(failure_of)
 }

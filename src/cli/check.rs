@@ -14,7 +14,6 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, escaped, format_bytes, note, table};
 use crate::output::progress::StatusLine;
 use roundel_base::time::{UNSET_BELOW_MS, WallTime};
-use roundel_wire::jsonrpc::Code;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long to wait for a board that restarts or repairs itself after the scrub has found damage.
@@ -102,9 +101,9 @@ struct DamagedFile {
 }
 
 impl DataState {
-    /// Has every board probe its disk. An older board does not know the method.
+    /// Has every board probe its disk.
     pub(crate) async fn fetch(client: &mut Client) -> Result<Self, RpcError> {
-        client.call_as("_get_data_state", &json!({})).await
+        client.call_as("get_data_state", &json!({})).await
     }
 
     /// Describes when every board had last read all its data.
@@ -269,19 +268,7 @@ fn prefix_of(location: &str) -> Result<String, Failure> {
 }
 
 async fn call(client: &mut Client, params: &Value) -> Result<Value, Failure> {
-    client
-        .call_as("_check_data", params)
-        .await
-        .map_err(|error| match error {
-            RpcError::Answer(answer) if answer.code == Code::MethodNotFound.number() => {
-                Failure::new(
-                    Kind::Failed,
-                    "this board's release has no scrub",
-                    "update all boards",
-                )
-            }
-            error => error.into(),
-        })
+    Ok(client.call_as("check_data", params).await?)
 }
 
 fn parse(result: Value) -> Result<DataState, Failure> {

@@ -140,7 +140,7 @@ fn not_erased(reason: &str) -> Failure {
 
 async fn erase_board(args: &Args) -> Result<End, Failure> {
     let mut board = target::connect(&args.client).await?;
-    let erasure: Erasure = board.call_as("_get_erasure", &json!({})).await?;
+    let erasure: Erasure = board.call_as("get_erasure", &json!({})).await?;
     let plan = &erasure.plan;
     if let Some(reason) = &plan.refusal {
         return Err(not_erased(reason));
@@ -150,7 +150,7 @@ async fn erase_board(args: &Args) -> Result<End, Failure> {
     plan.warnings.iter().for_each(|it| note(&escaped(it)));
     confirm(args, &name, plan.discards)?;
     let params = json!({"node": erasure.node, "discard": plan.discards});
-    board.call("_erase_board", &params).await?;
+    board.call("erase_board", &params).await?;
     wait(&mut board, erasure.powers_off).await
 }
 
@@ -159,7 +159,7 @@ async fn wait(board: &mut Client, powers_off: bool) -> Result<End, Failure> {
     let (mut reported, mut is_erasing) = (Instant::now(), false);
     let mut line = StatusLine::default();
     while reported.elapsed() < SILENCE_MAX {
-        let erasure: Result<Erasure, _> = board.call_as("_get_erasure", &json!({})).await;
+        let erasure: Result<Erasure, _> = board.call_as("get_erasure", &json!({})).await;
         let progress = match erasure.map(|it| it.progress) {
             Ok(Stage::Failed(fault)) => return Err(not_erased(&fault)),
             Ok(Stage::Idle) => return Err(not_erased("the board has restarted")),

@@ -312,8 +312,8 @@ impl Verb {
                 Verb::Put(args) => put::run(args, out).await,
                 Verb::Get(args) => get::run(args, out).await,
                 Verb::Remove(args) => remove::run(args, out).await,
-                Verb::List(args) => list::run(args, pages::Method::List, out).await,
-                Verb::Scan(args) => list::run(args, pages::Method::Scan, out).await,
+                Verb::List(args) => list::run(args, client::pages::Method::List, out).await,
+                Verb::Scan(args) => list::run(args, client::pages::Method::Scan, out).await,
                 Verb::Count(args) => merge::count::run(args, out).await,
                 Verb::Add(args) => element::run(args, Operation::Add, out).await,
                 Verb::Discard(args) => element::run(args, Operation::Discard, out).await,
@@ -364,11 +364,6 @@ impl Verb {
         runtime.block_on(work)
     }
 }
-
-#[doc(hidden)]
-pub use client::{args, credential, fleet, pages, rpc, shape, target, tls};
-#[doc(hidden)]
-pub use output::{out, picture, progress, terminal};
 
 #[cfg(test)]
 mod tests {

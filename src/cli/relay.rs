@@ -91,7 +91,6 @@ struct Message {
     number: u64,
     time: Option<String>,
     board: String,
-    /// Older boards omit this member.
     kind: Option<String>,
     text: String,
 }

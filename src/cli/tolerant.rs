@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use super::failure::Failure;
 use super::path::read_config;
 use roundel_base::limit;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_base::text::{self, TextError};
 use roundel_config::{Config, ConfigError, Overrides, Salvage};
 
@@ -50,7 +50,7 @@ pub fn configure(
 /// problem.
 pub fn fall_back_to_stderr(config: &mut Config, failure: &Failure) {
     config.log.file = None;
-    config.problems.push(Problem {
+    config.problems.push(StartupProblem {
         file: None,
         line: None,
         reason: failure.what().to_owned(),
@@ -58,19 +58,24 @@ pub fn fall_back_to_stderr(config: &mut Config, failure: &Failure) {
     });
 }
 
-fn salvage(path: &Path, problems: &mut Vec<Problem>) -> Salvage {
+fn salvage(path: &Path, problems: &mut Vec<StartupProblem>) -> Salvage {
     let file_name = path.display().to_string();
     let salvage = match read_config(path) {
         Ok(bytes) => match text::read(&bytes) {
             Ok(text) => Salvage::of(text),
             Err(TextError::Line { line }) => {
                 let (reason, next) = ("it is not UTF-8", "save the file as UTF-8");
-                problems.push(Problem::of_file(&file_name, Some(line), reason, next));
+                problems.push(StartupProblem::of_file(
+                    &file_name,
+                    Some(line),
+                    reason,
+                    next,
+                ));
                 // The replacement character is harmless in a comment, and no setting accepts it.
                 Salvage::of(&String::from_utf8_lossy(text::without_mark(&bytes)))
             }
             Err(error @ TextError::Utf16) => {
-                problems.push(Problem::of_file(
+                problems.push(StartupProblem::of_file(
                     &file_name,
                     None,
                     &error.to_string(),
@@ -81,7 +86,12 @@ fn salvage(path: &Path, problems: &mut Vec<Problem>) -> Salvage {
         },
         Err(error) => {
             let reason = format!("it cannot be read: {error}");
-            problems.push(Problem::of_file(&file_name, None, &reason, LOCKDOWN_REMEDY));
+            problems.push(StartupProblem::of_file(
+                &file_name,
+                None,
+                &reason,
+                LOCKDOWN_REMEDY,
+            ));
             return Salvage::of_nothing();
         }
     };
@@ -91,17 +101,22 @@ fn salvage(path: &Path, problems: &mut Vec<Problem>) -> Salvage {
     };
     problems.extend(salvage.errors.iter().map(|error| {
         let line = Some(error.line()).filter(|line| *line > 0);
-        Problem::of_file(&file_name, line, &error.reason(), next)
+        StartupProblem::of_file(&file_name, line, &error.reason(), next)
     }));
     if salvage.errors.len() >= limit::CONFIG_PROBLEMS_MAX {
         let reason = "the file has too many errors, so all of it is ignored";
-        problems.push(Problem::of_file(&file_name, None, reason, LOCKDOWN_REMEDY));
+        problems.push(StartupProblem::of_file(
+            &file_name,
+            None,
+            reason,
+            LOCKDOWN_REMEDY,
+        ));
     }
     salvage
 }
 
 /// Reads the start scripts' problems, one per line. A missing file means that there are none.
-fn read_script_problems(path: &Path) -> Vec<Problem> {
+fn read_script_problems(path: &Path) -> Vec<StartupProblem> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| {
         file.take(limit::PROBLEM_FILE_BYTES_MAX)
@@ -110,13 +125,13 @@ fn read_script_problems(path: &Path) -> Vec<Problem> {
     match read {
         Ok(_) => String::from_utf8_lossy(&bytes)
             .lines()
-            .filter_map(Problem::from_line)
+            .filter_map(StartupProblem::from_line)
             .collect(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
         Err(error) => {
             let reason =
                 format!("the problems reported by the start scripts cannot be read: {error}");
-            vec![Problem::of_file(
+            vec![StartupProblem::of_file(
                 &path.display().to_string(),
                 None,
                 &reason,
@@ -127,12 +142,12 @@ fn read_script_problems(path: &Path) -> Vec<Problem> {
 }
 
 /// Truncates to [`limit::PROBLEMS_MAX`] problems; the last one then counts those omitted.
-fn bounded(mut problems: Vec<Problem>) -> Vec<Problem> {
+fn bounded(mut problems: Vec<StartupProblem>) -> Vec<StartupProblem> {
     let omitted = problems.len().saturating_sub(limit::PROBLEMS_MAX - 1);
     if problems.len() > limit::PROBLEMS_MAX {
         problems.truncate(limit::PROBLEMS_MAX - 1);
         let report = format!("{omitted} more problems are not shown; fix the ones above first");
-        problems.extend(Problem::from_line(&report));
+        problems.extend(StartupProblem::from_line(&report));
     }
     problems
 }

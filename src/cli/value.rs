@@ -127,10 +127,6 @@ fn read_bounded(name: &str, from: impl Read, bytes_max: usize) -> Result<Vec<u8>
     Ok(bytes)
 }
 
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{EncodedValue as Sent, ReadOptions as Reading};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -67,10 +67,6 @@ pub fn default_name(id: &Id) -> Name {
         .expect("two words and a dash are a name")
 }
 
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::default_name as spoken_name;
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -107,7 +107,3 @@ impl fmt::Display for ConfigError {
 }
 
 impl std::error::Error for ConfigError {}
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::default_name as spoken;

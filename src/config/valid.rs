@@ -10,7 +10,7 @@ use roundel_base::access::Scope;
 use roundel_base::endpoint::Name;
 use roundel_base::limit;
 use roundel_base::member::RingMode;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_base::strong::Election;
 
 /// The default port. If it is in use, the board takes the next free one.
@@ -99,7 +99,7 @@ pub struct Config {
     /// with no other board by itself.
     pub pairs: bool,
     /// The problems found while loading this configuration; only with `tolerant`.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<StartupProblem>,
     /// While this file exists the wall clock is only a guess, because it stood still while the
     /// power was off.
     pub guessed_clock: Option<PathBuf>,

@@ -21,7 +21,7 @@ use super::key_file::{KeyFileError, read_key};
 
 use roundel_base::keys::Privacy;
 use roundel_base::limit;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_base::sync::{read_lock, write_lock};
 use roundel_base::time::UNSET_BELOW_MS;
 use roundel_config::Config;
@@ -57,7 +57,7 @@ pub(super) fn origin(
     directory: &DataDir,
     config: &Config,
     joining: Joining,
-) -> Result<(Origin, Vec<Problem>), RunError> {
+) -> Result<(Origin, Vec<StartupProblem>), RunError> {
     let own = config.data.join(KEY_FILE);
     let path = match &config.key_file {
         Some(path) => Some(path.clone()),
@@ -160,14 +160,18 @@ fn salvage_privacy(directory: &DataDir) -> Privacy {
 }
 
 /// Records `error` as a problem if the configuration tolerates it, and returns it otherwise.
-fn tolerate(config: &Config, problems: &mut Vec<Problem>, error: RunError) -> Result<(), RunError> {
+fn tolerate(
+    config: &Config,
+    problems: &mut Vec<StartupProblem>,
+    error: RunError,
+) -> Result<(), RunError> {
     let problem = match &error {
         _ if !config.tolerant || error.is_disk_error() => return Err(error),
         RunError::Key(error) => error.problem(),
         RunError::Keyring { path, source } => {
-            Problem::of_file(path, None, &source.to_string(), KEYRING_REMEDY)
+            StartupProblem::of_file(path, None, &source.to_string(), KEYRING_REMEDY)
         }
-        RunError::KeyringFile(error) => Problem {
+        RunError::KeyringFile(error) => StartupProblem {
             file: None,
             line: None,
             reason: error.to_string(),
@@ -238,7 +242,7 @@ mod tests {
 
     /// Returns the key origin and the problems of a tolerant board with these files in its data
     /// directory.
-    fn found(files: &[(&str, &str)], set: impl Fn(&mut Config)) -> (Origin, Vec<Problem>) {
+    fn found(files: &[(&str, &str)], set: impl Fn(&mut Config)) -> (Origin, Vec<StartupProblem>) {
         let temp = tempfile::tempdir().unwrap();
         let directory = DataDir::lock(temp.path()).unwrap();
         for (name, text) in files {

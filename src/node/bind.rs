@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use super::RunError;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_config::Config;
 use roundel_config::valid::PORT_DEFAULT;
 use roundel_runtime::udp::Sockets;
@@ -84,7 +84,7 @@ pub(super) fn replace_unusable(config: &mut Config) {
     }
     for reason in reasons {
         let line = format!("{reason}; correct or remove the setting, and restart the board");
-        config.problems.extend(Problem::from_line(&line));
+        config.problems.extend(StartupProblem::from_line(&line));
     }
 }
 
@@ -181,7 +181,7 @@ fn try_port(address: SocketAddr) -> io::Result<Bound> {
 /// Returns a problem if the board is not on the default port, where clients look first. Returns
 /// `None` if it is, if the owner chose another port, or if another board on this machine has the
 /// default port.
-pub fn port_problem(config: &Config, bound: SocketAddr) -> Option<Problem> {
+pub fn port_problem(config: &Config, bound: SocketAddr) -> Option<StartupProblem> {
     if config.port.is_some() || bound.port() == PORT_DEFAULT {
         return None;
     }
@@ -195,7 +195,7 @@ pub fn port_problem(config: &Config, bound: SocketAddr) -> Option<Problem> {
     );
     let remedy = "give clients the port (--node HOST:PORT), or stop the other program (`ss -anp` \
         shows it) and restart the board";
-    Some(Problem {
+    Some(StartupProblem {
         file: None,
         line: None,
         reason,

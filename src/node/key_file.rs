@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_base::text;
 use roundel_security::key::{ClusterKey, KeyError};
 
@@ -66,9 +66,9 @@ pub fn read_key(path: &Path) -> Result<ClusterKey, KeyFileError> {
 
 impl KeyFileError {
     /// Returns the problem to report if the board starts despite this error.
-    pub(super) fn problem(&self) -> Problem {
+    pub(super) fn problem(&self) -> StartupProblem {
         let of = |path: &Path, line, reason: &str, remedy| {
-            Problem::of_file(&path.display().to_string(), line, reason, remedy)
+            StartupProblem::of_file(&path.display().to_string(), line, reason, remedy)
         };
         match self {
             KeyFileError::Io { path, source } => {

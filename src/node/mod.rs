@@ -11,7 +11,6 @@ mod access;
 mod address;
 mod bind;
 mod environment;
-#[doc(hidden)]
 pub mod erasure;
 mod event;
 mod failover;
@@ -55,7 +54,6 @@ use roundel_config::{Config, default_name};
 use roundel_etcd::EtcdServer;
 use roundel_proto::board::{Board, Settings};
 use roundel_proto::keyring::Origin;
-use roundel_proto::session;
 use roundel_runtime::alarm::Alarm;
 use roundel_runtime::certificate::Issuer;
 use roundel_runtime::counters::{self, Counters};
@@ -96,8 +94,7 @@ use signal::Signals;
 use start::Start;
 use task::{announce_key, feed_watchdog, hint, send_posts, sync_owner_credential};
 
-/// The release and, after `+`, the build id (`build.rs`), as in `0.2.0+3fa9c1d`.
-#[doc(hidden)]
+/// The release and, after `+`, the build id (`build.rs`), as in `0.3.0+3fa9c1d`.
 pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("ROUNDEL_BUILD_ID"));
 
 /// The capacity of the queue of streams from other boards to the driver.
@@ -169,10 +166,11 @@ fn create_board(
     };
     let rng = seeded(info.seed, 1);
     let board = Board::new(settings, Box::new(identity), clock.now(), rng);
-    let mut protocols = session::protocols(has_aes_instructions());
-    // The board lists these protocols once it is told that its image is not on trial.
-    protocols.retain(|it| ![session::VERSION_RAISED, session::VERSION_HISTORY].contains(it));
-    Ok((board.with_protocols(protocols).with_file_search(), clock))
+    // The board is told later if its image is not on trial.
+    let board = board
+        .with_aes_instructions(has_aes_instructions())
+        .on_trial();
+    Ok((board.with_file_search(), clock))
 }
 
 /// Serves every listener until the returned sender is dropped.
@@ -315,7 +313,8 @@ impl Node {
         let driver = tokio::spawn(driver.run());
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));
         let health = notify::HealthSource::default();
-        let publisher = gena::start(health.clone(), handle.changes(), seeded(seed, 2));
+        let source = health.clone();
+        let publisher = gena::start(move || source.read(), handle.changes(), seeded(seed, 2));
         let on_link = access::OnLink::new();
         let sources = environment::Sources {
             discovery: discovery.clone(),

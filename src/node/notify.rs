@@ -2,16 +2,15 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 
-use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::sync::lock;
 use roundel_runtime::datadir::write_atomically;
 use roundel_script::BoxFuture;
+use roundel_service::Service;
+use roundel_service::health::Evented;
 use roundel_service::notify::{self, LedgerStore};
-use roundel_service::{Backend, Service};
 
 /// The file with the ledger. It is apart from the store, which may be what has failed.
 pub(super) struct LedgerFile(pub(super) PathBuf);
@@ -33,7 +32,7 @@ impl LedgerStore for LedgerFile {
     }
 }
 
-/// The source of UPnP's evented values: an overview with the problems that only the service knows.
+/// The source of UPnP's evented values.
 #[derive(Clone, Default)]
 pub(super) struct HealthSource(Arc<Mutex<Option<Service>>>);
 
@@ -42,19 +41,9 @@ impl HealthSource {
     pub(super) fn set(&self, service: Option<Service>) {
         *lock(&self.0) = service;
     }
-}
 
-impl Backend for HealthSource {
-    async fn call(&self, _overview: Call) -> Result<Reply, CallError> {
-        let stopped = || CallError::unavailable("the board is not running");
-        let service = lock(&self.0).clone().ok_or_else(stopped)?;
-        notify::health(&service)
-            .await
-            .map(Reply::Overview)
-            .ok_or_else(stopped)
-    }
-
-    async fn sleep(&self, duration: Duration) {
-        tokio::time::sleep(duration).await;
+    pub(super) fn read(&self) -> impl Future<Output = Option<Evented>> + use<> {
+        let service = lock(&self.0).clone();
+        async move { notify::health(&service?).await }
     }
 }

@@ -23,7 +23,6 @@ use roundel_runtime::{allocator, erasure};
 const RESTART_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 /// The settings that [`Config`] cannot hold, because its fields are fixed.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct RunOptions {
     /// The file that receives the address at which local programs reach the board.
@@ -117,7 +116,6 @@ pub fn run_supervised(config: Config, address_file: Option<PathBuf>) -> Result<(
 ///
 /// # Errors
 /// [`RunError`].
-#[doc(hidden)]
 pub fn run_with(mut config: Config, options: RunOptions) -> Result<(), RunError> {
     allocator::give_back_large_blocks();
     if config.tolerant {

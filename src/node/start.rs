@@ -13,7 +13,7 @@ use super::process::Process;
 use super::{RunError, system};
 use roundel_base::integrity::BOARD_FILE;
 use roundel_base::mount::Mount;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_config::Config;
 use roundel_proto::keyring::Origin;
 use roundel_runtime::counters::{self, Counters};
@@ -32,7 +32,7 @@ pub(super) struct Start {
     pub(super) counters: Counters,
     pub(super) keys: Origin,
     /// Problems with the keys that did not stop the start.
-    pub(super) problems: Vec<Problem>,
+    pub(super) problems: Vec<StartupProblem>,
     /// The reason why the directory is in memory; `None` if it is the configured one.
     pub(super) diskless: Option<String>,
 }
@@ -175,7 +175,7 @@ pub(super) fn store_mount(store: &Path) -> Option<Mount> {
 }
 
 /// Logs the problems that did not stop the start.
-pub(super) fn log_problems(problems: &[Problem]) {
+pub(super) fn log_problems(problems: &[StartupProblem]) {
     for problem in problems {
         tracing::warn!(
             file = problem.file.as_deref(),
@@ -188,7 +188,7 @@ pub(super) fn log_problems(problems: &[Problem]) {
 }
 
 /// Prints the problems on the console, before the `ready` line.
-pub(super) fn print_problems(problems: &[Problem], as_json: bool) {
+pub(super) fn print_problems(problems: &[StartupProblem], as_json: bool) {
     for problem in problems {
         let line = match as_json {
             true => serde_json::json!({ "problem": problem }).to_string(),

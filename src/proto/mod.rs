@@ -15,6 +15,7 @@ pub mod fingerprint;
 pub mod gena;
 pub mod keyring;
 pub mod mdns;
+mod migrate;
 pub mod object;
 pub mod owner;
 pub mod placement;
@@ -28,7 +29,3 @@ pub mod session;
 pub mod ssdp;
 pub mod zmtp;
 pub mod zre;
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::schedule as duty;

@@ -223,10 +223,6 @@ pub(super) fn interrupt_at_each_step(
     check(true, "it is renamed");
 }
 
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::is_storage_failure as is_of_medium;
-
 #[cfg(test)]
 mod tests {
     use super::*;

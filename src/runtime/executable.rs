@@ -49,10 +49,6 @@ fn code_mappings<'a>(maps: &'a str, program: &'a str) -> impl Iterator<Item = (u
     })
 }
 
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::release_code_pages as let_go_of_code;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,14 +16,14 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::client::Connection;
-use roundel_base::call::{Call, Reply};
 use roundel_base::limit;
 use roundel_base::rng::Rng;
 use roundel_base::time::Time;
 use roundel_proto::gena::{Granted, Notify, Outcome, Publisher, Refused, SubscribeRequest};
 use roundel_script::BoxFuture;
+use roundel_service::health::Evented;
 use roundel_service::upnp::device;
-use roundel_service::{self as service, Backend};
+use roundel_service::{self as service};
 use roundel_wire::gena::Sid;
 
 /// The body of a subscriber's response is ignored. A larger one closes the connection.
@@ -46,21 +46,19 @@ struct Values {
 }
 
 /// Starts the task and returns the service's handle to it. `changes` signals that the values may
-/// have changed.
-pub fn start<B: Backend>(board: B, changes: watch::Receiver<()>, rng: Rng) -> service::Publisher {
+/// have changed, and `state` returns them unless the board has stopped.
+pub fn start<F: Future<Output = Option<Evented>> + Send + 'static>(
+    state: impl Fn() -> F + Send + 'static,
+    changes: watch::Receiver<()>,
+    rng: Rng,
+) -> service::Publisher {
     let source: ValueSource = Box::new(move || {
-        let board = board.clone();
+        let state = state();
         Box::pin(async move {
-            match board.call(Call::Overview).await {
-                Ok(Reply::Overview(overview)) => Some(Values {
-                    topics: device::values(&overview),
-                    are_private: overview.is_private,
-                }),
-                other => {
-                    tracing::debug!(?other, "cannot read the ring's state for events");
-                    None
-                }
-            }
+            state.await.map(|state| Values {
+                topics: device::values(&state),
+                are_private: state.overview.is_private,
+            })
         })
     });
     spawn(Publisher::new(device::topics(), rng), source, changes)
@@ -68,7 +66,6 @@ pub fn start<B: Backend>(board: B, changes: watch::Receiver<()>, rng: Rng) -> se
 
 /// As [`start`], for a second device, whose values are public. Its subscriptions have limits of
 /// their own, so televisions cannot use up those of the board's services.
-#[doc(hidden)]
 pub fn start_public(
     topics: Vec<Vec<&'static str>>,
     values: impl Fn() -> Vec<Vec<String>> + Send + 'static,

@@ -79,7 +79,6 @@ pub fn read_or_create(
 ///
 /// # Errors
 /// [`IdentityFileError::Io`].
-#[doc(hidden)]
 pub fn replace(directory: &DataDir, document: &[u8]) -> Result<(), IdentityFileError> {
     let path = directory.path().join(FILE);
     write_atomically(&path, document).map_err(|source| io_error(&path, source))
@@ -87,7 +86,6 @@ pub fn replace(directory: &DataDir, document: &[u8]) -> Result<(), IdentityFileE
 
 /// Returns a digest that changes when the key is used on another machine, or is copied to another
 /// directory. It covers the serial number, or else the first MAC address, and the file's inode.
-#[doc(hidden)]
 pub fn hardware(directory: &DataDir) -> Id {
     let first_mac = || {
         let entries = nix::ifaddrs::getifaddrs().ok()?;

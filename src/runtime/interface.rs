@@ -95,7 +95,6 @@ pub fn list() -> io::Result<Vec<Interface>> {
 }
 
 /// Returns the names of the interfaces that have a default route through a router.
-#[doc(hidden)]
 pub fn with_default_route() -> Vec<String> {
     Vec::from_iter(crate::gateway::default_routes().into_iter().map(|it| it.0))
 }

@@ -8,7 +8,6 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
@@ -89,15 +88,6 @@ pub fn read_text(path: &Path) -> Result<Option<Zeroizing<String>>, KeyringFileEr
         Ok(text) => Ok(Some(Zeroizing::new(text))),
         Err(_) => Err(KeyringFileError::Damaged(path.to_owned())),
     }
-}
-
-/// Returns the value of `Origin::window` that allows pairing. The cluster key decides the rest.
-///
-/// # Errors
-/// None.
-#[doc(hidden)]
-pub fn pairing_window(_directory: &DataDir, _fresh: bool) -> Result<Duration, KeyringFileError> {
-    Ok(limit::PAIRING_TIME)
 }
 
 /// Starts a task that writes keyrings in order, off the event loop. If several are queued, only the

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use nix::libc::O_NONBLOCK;
 
 use roundel_base::limit;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_base::time::WallTime;
 use roundel_service::machine::{Machine, Report, Request, Software};
 
@@ -58,9 +58,9 @@ impl Machine for System {
         report
     }
 
-    fn problems(&self) -> Vec<Problem> {
+    fn problems(&self) -> Vec<StartupProblem> {
         let text = self.read("run/roundel/disk-problems").unwrap_or_default();
-        let problems = text.lines().filter_map(Problem::from_line);
+        let problems = text.lines().filter_map(StartupProblem::from_line);
         problems.take(limit::PROBLEMS_MAX).collect()
     }
 

@@ -75,7 +75,6 @@ impl Mdns {
     }
 
     /// Sets whether the network drive is announced as one that needs TLS.
-    #[doc(hidden)]
     pub fn set_private(&self, is_private: bool) {
         let _ = self.0.send(Command::NeedsTls(is_private));
     }

@@ -14,10 +14,8 @@ pub mod device;
 pub mod discovery;
 pub mod door;
 pub mod driver;
-#[doc(hidden)]
 pub mod erasure;
 pub mod executable;
-#[doc(hidden)]
 pub mod free_space;
 mod gateway;
 pub mod gena;
@@ -55,8 +53,4 @@ pub mod worker;
 mod zmtp;
 pub mod zre;
 
-// Released names, kept for programs that use them.
-pub use self::executable as program;
-#[doc(hidden)]
-#[doc(hidden)]
 pub use gateway::default_routes;

@@ -73,7 +73,3 @@ pub fn raise_open_file_limit() -> io::Result<()> {
     }
     Ok(())
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{drop_privileges as give_up, raise_open_file_limit as raise_files};

@@ -142,13 +142,11 @@ impl Terminator {
     }
 
     /// Presents the owner's certificate for its names, whenever there is one.
-    #[doc(hidden)]
     pub fn follow(&self, imported: &Arc<Imported>) {
         self.own.imported.get_or_init(|| imported.clone());
     }
 
     /// Presents the ring's certificate at the ring's address.
-    #[doc(hidden)]
     pub fn follow_ring(&self, ring: &Arc<FailoverState>) {
         self.own.ring.get_or_init(|| ring.clone());
     }
@@ -495,10 +493,6 @@ impl AsyncWrite for Channel {
         }
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::EstablishedTls as Shaken;
 
 #[cfg(test)]
 mod tests {

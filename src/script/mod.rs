@@ -191,7 +191,3 @@ impl Engine for Off {
         })
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{BoxFuture as Later, HostCall as Asked, HostReply as Answered, JobResult as Ran};

@@ -103,26 +103,6 @@ impl Secret {
     }
 }
 
-/// Encrypts in place under a symmetric key and appends the tag. `nonce` must never repeat with the
-/// same key.
-pub fn seal_with(key: &[u8; 32], nonce: u64, bytes: &mut Vec<u8>) {
-    let sealed =
-        symmetric_key(key).seal_in_place_append_tag(counter_nonce(nonce), Aad::empty(), bytes);
-    sealed.expect("a message is within the cipher's length limit");
-}
-
-/// Decrypts the output of [`seal_with`] in place. Returns false if it does not verify.
-pub fn open_with(key: &[u8; 32], nonce: u64, bytes: &mut Vec<u8>) -> bool {
-    let opened = symmetric_key(key).open_in_place(counter_nonce(nonce), Aad::empty(), bytes);
-    let length = opened.map(|plain| plain.len());
-    length.map(|length| bytes.truncate(length)).is_ok()
-}
-
-fn symmetric_key(key: &[u8; 32]) -> LessSafeKey {
-    let unbound = UnboundKey::new(&CHACHA20_POLY1305, key);
-    LessSafeKey::new(unbound.expect("ChaCha20-Poly1305 takes a key of 32 bytes"))
-}
-
 impl std::fmt::Debug for Secret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Secret(…)")

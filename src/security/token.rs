@@ -139,7 +139,6 @@ impl Token {
     }
 
     /// Returns a token's id if it is revocable, and its expiry. It does not verify the token.
-    #[doc(hidden)]
     pub fn lifetime(text: &str) -> (Option<[u8; 8]>, Option<u64>) {
         Token::parse(text).map_or((None, None), |it| {
             (it.is_revocable.then_some(it.id), it.expires)
@@ -147,7 +146,6 @@ impl Token {
     }
 
     /// Returns the id of a token's cluster key. It does not verify the token.
-    #[doc(hidden)]
     pub fn kid_of(text: &str) -> Option<Kid> {
         Token::parse(text).map(|token| token.kid)
     }

@@ -23,8 +23,6 @@ use crate::method::{Args, Outcome, flag, shape::json};
 use crate::{Failure, Service};
 use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::{Call, LeaveMode, NodeState, Overview, Reply};
-use roundel_base::internal::InternalCall;
-use roundel_base::status::BoardStatus;
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::Code;
 
@@ -81,21 +79,15 @@ struct Plan {
 impl Plan {
     /// `has_aside`: the board has set records aside. `storage` is `None` unless it runs the SD
     /// card image.
-    fn new(
-        overview: &Overview,
-        status: &BoardStatus,
-        has_aside: bool,
-        storage: Option<&Storage>,
-    ) -> Self {
-        let counter = |name| overview.counters.iter().find(|it| it.0 == name);
+    fn new(overview: &Overview, has_aside: bool, storage: Option<&Storage>) -> Self {
         let others = overview.members.iter().filter(|it| it.id != overview.id);
         let mut holders = others.filter(|it| it.standing.is_storage_member());
         let holder_count = holders.clone().count();
         let has_receiver = holders.any(|it| it.alive);
         let is_shut_out = matches!(
-            status.activity,
+            overview.activity,
             Activity::Out | Activity::Waits(Wait::Acceptance)
-        ) || (status.admission.is_asking && !has_receiver);
+        ) || (overview.admission.is_asking && !has_receiver);
         let is_stopped = overview.state == NodeState::Stop;
         let is_diskless = overview.health.store == "diskless";
         let mut plan = Plan {
@@ -109,7 +101,7 @@ impl Plan {
             "It has left its ring, and has handed its data to the other boards.".to_owned()
         } else {
             plan.discards = true;
-            let bytes = counter("store_disk_bytes").map_or(0, |it| it.1);
+            let bytes = overview.health.disk_bytes;
             format!(
                 "It has no ring to hand its data to, and may have the only replica. What no other \
                  board has is lost: up to {} of keys and files.",
@@ -126,7 +118,7 @@ impl Plan {
         if plan.leaves && holder_count == 1 {
             plan.warnings.push(ONE_BOARD_LEFT.to_owned());
         }
-        if has_aside || status.has_foreign_store {
+        if has_aside || overview.health.has_foreign_store {
             plan.discards = true;
             plan.warnings.push(NOT_HANDED_OVER.to_owned());
         }
@@ -288,11 +280,10 @@ impl<'a> Erasure<'a> {
         }
         let storage = self.machine().map(|it| it.report().storage);
         // A revoked board lists none, but its plan warns of a loss anyway.
-        let aside = Call::Check(InternalCall::Aside(None));
+        let aside = Call::ListAside(None);
         let aside = self.service.board.call(aside).await;
         let has_aside = matches!(aside, Ok(Reply::Page { items, .. }) if !items.is_empty());
-        let status = self.service.status().await?;
-        let mut plan = Plan::new(&overview, &status, has_aside, storage.as_ref());
+        let mut plan = Plan::new(&overview, has_aside, storage.as_ref());
         // A stopped board fails its trial, and the previous release may not overwrite anything.
         if (self.service.env().installer.image()).is_some_and(|it| it.trial) {
             plan.refuse("this board is trying an update; try again in ten minutes");

@@ -53,19 +53,15 @@
 
 pub mod address;
 mod backend;
-#[doc(hidden)]
 pub mod backup;
 pub mod call;
 mod cause;
-#[doc(hidden)]
 pub mod certificate;
 pub mod context;
 mod dry_run;
 pub mod duplex;
-#[doc(hidden)]
 pub mod erasure;
 pub mod exchange;
-#[doc(hidden)]
 pub mod failover;
 mod failure;
 pub mod file;
@@ -75,7 +71,7 @@ pub mod http;
 pub mod journal;
 pub mod machine;
 pub mod method;
-#[doc(hidden)]
+mod migrate;
 pub mod notify;
 pub mod owner;
 pub mod ownership;
@@ -105,18 +101,15 @@ use tokio::sync::watch;
 
 pub use backend::{Backend, BoardHandle, Topic};
 pub use failure::Failure;
-#[doc(hidden)]
 pub use file::keep_histories;
 
 use roundel_base::call::{Call, CallError, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::mount::Mount;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt, seeded};
-use roundel_base::status::BoardStatus;
 use roundel_base::sync::lock;
 use roundel_proto::clock::lamport::Lamport;
 use roundel_proto::clock::vector::Vector;
@@ -165,7 +158,7 @@ pub struct Environment {
     /// The configuration as returned by `get_node_config`. Contains no secrets.
     pub config: Box<RawValue>,
     /// Problems found at startup. They are reported until the next start.
-    pub problems: Arc<[Problem]>,
+    pub problems: Arc<[StartupProblem]>,
     /// The mount that holds the store, or `None` if the system does not report it.
     pub medium: Option<Mount>,
     /// Host names that clients may use besides the board's addresses: those in its certificate.
@@ -297,19 +290,16 @@ impl Service {
     }
 
     /// Sets the source of the problem that only the node knows.
-    #[doc(hidden)]
     pub fn report_problem_from(&self, source: ProblemSource) {
         self.shared.network_problem.get_or_init(|| source);
     }
 
     /// Returns the imported certificate, for the TLS server.
-    #[doc(hidden)]
     pub fn imported_certificate(&self) -> &Arc<certificate::Imported> {
         &self.shared.certificate
     }
 
     /// Returns the state of the failover, for the TLS server and the node.
-    #[doc(hidden)]
     pub fn failover_state(&self) -> &Arc<failover::FailoverState> {
         &self.shared.failover
     }
@@ -329,14 +319,6 @@ impl Service {
         match self.board.call(Call::Overview).await? {
             Reply::Overview(overview) => Ok(overview),
             _ => Err(CallError::Internal("the board returned no overview".into())),
-        }
-    }
-
-    /// Returns the state of the board for which an overview has no field.
-    pub(crate) async fn status(&self) -> Result<BoardStatus, CallError> {
-        match self.board.call(Call::Check(InternalCall::Status)).await? {
-            Reply::Check(InternalReply::Status(status)) => Ok(*status),
-            _ => Err(CallError::Internal("the board returned no status".into())),
         }
     }
 
@@ -387,6 +369,10 @@ impl Service {
 
     fn settings(&self) -> setting::Settings<'_> {
         setting::Settings(self)
+    }
+
+    fn erasure(&self) -> erasure::Erasure<'_> {
+        erasure::Erasure::new(self)
     }
 
     fn backups(&self) -> backup::Backups<'_> {

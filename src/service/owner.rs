@@ -465,9 +465,3 @@ fn parse_body<'r, T: Deserialize<'r>>(request: &'r Request, shape: &str) -> Resu
         )
     })
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{
-    OwnerError as DeskError, OwnerRequest as Ask, OwnerStore as Desk, SessionFuture as Begun,
-};

@@ -118,7 +118,6 @@ pub const NEEDS_CREDENTIALS: &str = "this request came through a proxy, so it ne
     the administrator's if it runs on a board as root";
 
 /// Returns whether a header field with this lower-case name says that its request was forwarded.
-#[doc(hidden)]
 pub fn is_proxy_field(name: &str) -> bool {
     matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
 }
@@ -134,7 +133,6 @@ pub(super) fn behind_proxy(request: &Request) -> IpAddr {
 }
 
 /// Returns whether an address stands for the clients of a proxy that the owner does not trust.
-#[doc(hidden)]
 pub fn is_forwarded(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(it) if it.to_bits() >> 64 == FORWARDED >> 64)
 }

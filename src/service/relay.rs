@@ -146,7 +146,3 @@ pub fn request(message: &Message) -> Bytes {
     let text = json!({"jsonrpc": "2.0", "method": PASS, "params": params, "granted": "admin"});
     text.to_string().into()
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{LogFuture as Answering, LogRequest as Ask};

@@ -23,10 +23,8 @@ pub type PieceFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Option<Bytes>, BodyError>> + Send + 'a>>;
 
 /// Returns whether the right by which a request was admitted still holds. Expiry does not end it.
-#[doc(hidden)]
 pub type Grant = Arc<dyn Fn() -> bool + Send + Sync>;
 /// The period in which a request that waits checks its [`Grant`].
-#[doc(hidden)]
 pub const GRANT_PERIOD: Duration = Duration::from_secs(2);
 
 /// The reason why a body ended early.

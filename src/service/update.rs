@@ -178,7 +178,3 @@ pub trait Installer: Send + Sync {
         None
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{ProgressFuture as Taking, UpdateRequest as Ask, UploadProgress as Taken};

@@ -61,7 +61,3 @@ pub fn off() -> Peers {
         Box::pin(async move { Err(Failure::new(Code::Unavailable, reason)) })
     })
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{ZreFuture as Answering, ZreReply as Told, ZreRequest as Ask};

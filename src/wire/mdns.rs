@@ -10,7 +10,6 @@ use simple_dns::{CLASS, Label, Name, Packet, PacketFlag, QCLASS, QTYPE, Question
 use simple_dns::{OPCODE, RCODE, ResourceRecord, SimpleDnsError};
 
 /// The path of the network drive, which boards announce.
-#[doc(hidden)]
 pub const DRIVE_PATH: &str = "/dav";
 /// Largest packet, in bytes (RFC 6762 §17).
 pub const PACKET_BYTES_MAX: usize = 9_000;
@@ -445,10 +444,6 @@ fn to_resource_record(record: &Record) -> Result<ResourceRecord<'_>, MdnsError> 
     let resource = ResourceRecord::new(to_dns_name(&record.name)?, CLASS::IN, record.ttl, data);
     Ok(resource.with_cache_flush(record.unique))
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::DnsQuestion as Asked;
 
 #[cfg(test)]
 mod tests {

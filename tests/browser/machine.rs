@@ -34,11 +34,11 @@ fn each_button_of_a_board_sends_its_request_once_it_is_confirmed() {
             let is_closed = "!document.querySelector('dialog[open]')";
             browser.wait(text, &format!("sent.includes('{text}') && {is_closed}"));
         };
-        let resume = r#"_use_old_store","params":{"store":"s"}"#;
+        let resume = r#"use_old_store","params":{"store":"s"}"#;
         for (button, answer, request) in [
-            ("[aria-label^=Blink]", "#notice-close", "_blink_machine"),
-            ("[aria-label^=Restart]", "#sure-go", "_restart_machine"),
-            ("[aria-label^=Shut]", "#sure-go", "_shut_down_machine"),
+            ("[aria-label^=Blink]", "#notice-close", "blink_machine"),
+            ("[aria-label^=Restart]", "#sure-go", "restart_machine"),
+            ("[aria-label^=Shut]", "#sure-go", "shut_down_machine"),
             (".disks li + li button", "#sure-go", resume),
         ] {
             browser.click(button);
@@ -53,7 +53,7 @@ fn each_button_of_a_board_sends_its_request_once_it_is_confirmed() {
         assert_eq!(browser.run("return sent.includes('_delete')"), false);
         browser.fill("#field-word", "delete");
         browser.save_form();
-        wait_sent(r#"_delete_old_store","params":{"store":"s"}"#);
+        wait_sent(r#"delete_old_store","params":{"store":"s"}"#);
         browser.assert_console_clean();
     });
 }
@@ -71,14 +71,14 @@ fn board_is_retired_after_a_question_and_no_view_probes_a_disk() {
              window.fetch = (to, it) => { window.sent += it?.body; return send(to, it); }",
         );
         browser.go("boards");
-        browser.wait("the state of the data", "sent.includes('_get_data_state')");
+        browser.wait("the state of the data", "sent.includes('get_data_state')");
         let versions = "0.1.0 on board-000; 0.2.0+3fa9c1d on board-001";
         browser.wait_for_text("#image-versions", versions);
         browser.click("#retire-board");
         browser.wait_for_text("#form-title", "Retire a board");
         browser.click("#form-go");
         browser.wait_for_text("#sure-texts", "leaves the ring");
-        assert_eq!(browser.run("return sent.includes('_retire_board')"), false);
+        assert_eq!(browser.run("return sent.includes('retire_board')"), false);
         browser.click("#sure-go");
         browser.wait_for_text("#notice-texts", "stays in the ring: its disk is full");
         let probes = r#"return /_get_data_state"(?!,"params":\{"cached":true)/.test(sent)"#;
@@ -128,7 +128,7 @@ fn board_is_erased_only_once_its_name_is_typed_and_a_failure_is_shown() {
         browser.fill("#field-board", "cellar");
         browser.click("#form-go");
         browser.wait_for_text("#form-fault", "Nothing was erased");
-        assert_eq!(browser.run("return sent.includes('_erase_board')"), false);
+        assert_eq!(browser.run("return sent.includes('erase_board')"), false);
         browser.fill("#field-board", "attic");
         browser.click("#form-go");
         browser.wait_for_text("#notice-texts", "its disk is full");
@@ -151,7 +151,7 @@ fn erasure_links_to_its_progress_once_the_board_has_stopped() {
             "const send = fetch; let isStopped = false;
              window.fetch = (to, it) => {
                if (isStopped) return Promise.reject(new TypeError());
-               isStopped = `${it?.body}`.includes('_erase_board');
+               isStopped = `${it?.body}`.includes('erase_board');
                return send(to, it);
              }",
         );

@@ -35,36 +35,36 @@ fn only_the_given_options_are_sent() {
     let fake = FakeBoard::new(|_, _| result(json!({"items": [], "removed": true})));
     let join = format!("join ann {ID}");
     let lines = [
-        ("put k hi", r#"_put_entry {"key":"k","value":"hi"}"#),
-        ("put k -", r#"_put_entry {"key":"k","value_base64":""}"#),
+        ("put k hi", r#"put_entry {"key":"k","value":"hi"}"#),
+        ("put k -", r#"put_entry {"key":"k","value_base64":""}"#),
         (
             "put k -1 --new",
-            r#"_put_entry {"key":"k","value":-1,"expect":null}"#,
+            r#"put_entry {"key":"k","value":-1,"expect":null}"#,
         ),
         (
             "put k 1 --string --expect 4",
-            r#"_put_entry {"key":"k","value":"1","expect":4}"#,
+            r#"put_entry {"key":"k","value":"1","expect":4}"#,
         ),
-        ("remove k", r#"_remove_entry {"key":"k"}"#),
+        ("remove k", r#"remove_entry {"key":"k"}"#),
         (
             "get k --consistency all",
-            r#"_get_entry {"key":"k","consistency":"all"}"#,
+            r#"get_entry {"key":"k","consistency":"all"}"#,
         ),
         (
             "list a/ --limit 2",
-            r#"_list_entries {"prefix":"a/","limit":2}"#,
+            r#"list_entries {"prefix":"a/","limit":2}"#,
         ),
-        ("found", "_found_council {}"),
-        ("found --as ann", r#"_found_council {"as":"ann"}"#),
+        ("found", "found_council {}"),
+        ("found --as ann", r#"found_council {"as":"ann"}"#),
         (
             &join,
-            &format!(r#"_join_council {{"site":"ann","id":"{ID}"}}"#),
+            &format!(r#"join_council {{"site":"ann","id":"{ID}"}}"#),
         ),
-        ("admit b --as c", r#"_move_council {"admit":"b","as":"c"}"#),
-        ("dismiss b", r#"_move_council {"dismiss":"b"}"#),
-        ("agree 2", r#"_move_council {"agree":2}"#),
-        ("resume", r#"_move_council {"resume":true}"#),
-        ("leave --force", r#"_leave_council {"force":true}"#),
+        ("admit b --as c", r#"move_council {"admit":"b","as":"c"}"#),
+        ("dismiss b", r#"move_council {"dismiss":"b"}"#),
+        ("agree 2", r#"move_council {"agree":2}"#),
+        ("resume", r#"move_council {"resume":true}"#),
+        ("leave --force", r#"leave_council {"force":true}"#),
     ];
     for (line, expected) in lines {
         let output = run(&fake, &format!("{line} --json"));
@@ -117,7 +117,6 @@ fn errors_point_to_the_commands_of_the_council() {
         (-32_004, Value::Null, 3, "roundel council list"),
         (-32_602, advised, 1, "no council\n  next: found one"),
         (-32_002, Value::Null, 5, "--key FILE"),
-        (-32_601, Value::Null, 1, "a release without councils"),
     ] {
         let fake = FakeBoard::new(move |_, _| error(number, data.clone()));
         let output = run(&fake, "put k 1");
@@ -153,7 +152,7 @@ problem: bob lied\\u{{1b}}[2J\\nlinked
 #[test]
 fn motions_say_when_they_replace_the_boards_of_a_member() {
     let fake = FakeBoard::new(|method, _| match method {
-        "_get_council" => result(council()),
+        "get_council" => result(council()),
         _ => result(json!({"motion": 38, "passed": false, "agreed": 2, "needed": 3})),
     });
     let replace = "replace the boards of the existing member bob";
@@ -193,8 +192,8 @@ fn watch_derives_changes_from_a_full_listing() {
     let entry = |key: &str, n: u64| json!({"key": key, "value": n, "by": "ann", "version": n});
     let fake = FakeBoard::new(move |method, params| {
         let (items, since) = match (method, params["since"].as_u64()) {
-            ("_watch_entries", None) => (json!([entry("a", 1), entry("b", 2), entry("c", 3)]), 3),
-            ("_watch_entries", _) => (json!([entry("a", 1), entry("c", 9)]), 9),
+            ("watch_entries", None) => (json!([entry("a", 1), entry("b", 2), entry("c", 3)]), 3),
+            ("watch_entries", _) => (json!([entry("a", 1), entry("c", 9)]), 9),
             _ => return result(cluster_state()),
         };
         result(json!({"items": items, "since": since, "whole": true, "next": null}))

@@ -36,26 +36,6 @@ fn incomplete_or_empty_export_preserves_previous_backup() {
 }
 
 #[test]
-fn restore_fails_on_board_that_cannot_suppress_triggers() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let lines = "{\"backup\":1}\n{\"key\":\"a\",\"value\":1}\n{\"end\":1,\"complete\":true}";
-    std::fs::write(&file, lines).unwrap();
-    let older = FakeBoard::new(|method, params| {
-        if method == "get" {
-            return result(json!({"key": "a", "value": 1}));
-        }
-        assert_eq!(params["triggers"], false);
-        error(
-            -32_602,
-            json!({"reason": "put has no parameter 'triggers'"}),
-        )
-    });
-    let output = older.run(&["import", file.path().to_str().unwrap()]);
-    assert_ne!(code(&output), 0);
-    assert!(text(&output.stderr).contains("update it"), "{output:?}");
-}
-
-#[test]
 fn export_preserves_redirected_stdout_and_dangling_symlink() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name| dir.path().join(name);

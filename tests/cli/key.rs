@@ -10,27 +10,17 @@ fn ring() -> FakeBoard {
         "get_cluster_state" => result(cluster_state()),
         "get_key_state" | "revoke_node" | "accept_node" | "ask_to_join" => result(json!({
             "access": "keyed", "kid": "ab", "epoch": 2, "previous": null, "window_s": 0,
-            "members": 2, "asking": [asking], "code": null, "revoked": [],
+            "members": 2, "asking": [asking], "code": null, "revoked": [], "tls_pin": "",
         })),
-        "_get_health" => {
-            result(json!({"alerts": [{"details": {"warning": "roof runs an earlier release"}}]}))
-        }
         "make_join_code" => result(json!({"code": "1234-5678", "left_s": 600, "attempts": 5})),
         _ => error(-32_601, Value::Null),
     })
 }
 
 #[test]
-fn join_code_comes_without_a_warning() {
+fn join_code_is_printed_alone() {
     let output = ring().run(&["key", "code"]);
     assert_eq!(text(&output.stdout), "1234-5678\n");
-    assert!(!text(&output.stderr).contains("erase"));
-}
-
-#[test]
-fn show_repeats_the_warning_about_an_earlier_release() {
-    let output = ring().run(&["key", "show"]);
-    assert!(text(&output.stderr).contains("roof runs an earlier release"));
 }
 
 #[test]

@@ -17,23 +17,23 @@ fn last_call(fake: &FakeBoard) -> String {
 fn arguments_are_sent_as_typed() {
     let fake = board();
     for (line, sent) in [
-        ("count k -1", r#""_add_count",{"by":-1,"key":"k"}"#),
-        ("count k +5", r#""_add_count",{"by":5,"key":"k"}"#),
+        ("count k -1", r#""add_count",{"by":-1,"key":"k"}"#),
+        ("count k +5", r#""add_count",{"by":5,"key":"k"}"#),
         (
             "count k -20 --consistency all",
-            r#""_add_count",{"by":-20,"consistency":"all","key":"k"}"#,
+            r#""add_count",{"by":-20,"consistency":"all","key":"k"}"#,
         ),
         (
             "add k 07 -1 true @a \"",
-            r#""_add_elements",{"elements":["07","-1","true","@a","\""],"key":"k"}"#,
+            r#""add_elements",{"elements":["07","-1","true","@a","\""],"key":"k"}"#,
         ),
-        ("discard k a", r#""_remove_elements",{"elements":["a"]"#),
-        ("field k a -1.50", r#""_set_fields",{"fields":{"a":-1.50}"#),
+        ("discard k a", r#""remove_elements",{"elements":["a"]"#),
+        ("field k a -1.50", r#""set_fields",{"fields":{"a":-1.50}"#),
         ("field k a null", r#"{"fields":{"a":null}"#),
         ("field k \" on", r#"{"fields":{"\"":"on"}"#),
         ("field k a 1 --string", r#"{"fields":{"a":"1"}"#),
         ("field k a -", r#"{"fields":{"a":[1, 2]}"#),
-        ("field k a --remove", r#""_remove_fields",{"fields":["a"]"#),
+        ("field k a --remove", r#""remove_fields",{"fields":["a"]"#),
     ] {
         let output = fake.run_with(&line.split(' ').collect::<Vec<_>>(), b"[1, 2]\n");
         assert_eq!(text(&output.stdout), "7\n", "{line}: {output:?}");
@@ -121,19 +121,6 @@ fn specific_remedy_of_the_board_is_the_next_step() {
         let fake = FakeBoard::new(move |_, _| error(answer, reason.clone()));
         let printed = text(&fake.run(&["add", "k", "a"]).stderr);
         assert!(printed.contains(&format!("next: {remedy}")), "{printed}");
-    }
-}
-
-#[test]
-fn older_board_is_named_as_the_cause() {
-    let older = FakeBoard::new(|method, _| match method {
-        "put" => error(-32_602, json!({"reason": "put has no parameter 'type'"})),
-        _ => error(-32_601, Value::Null),
-    });
-    for args in [&["count", "k", "1"][..], &["import"]] {
-        let output = older.run_with(args, br#"{"key":"k","value":1,"type":"pncounter"}"#);
-        assert_eq!(code(&output), 1);
-        assert!(text(&output.stderr).contains("update every"), "{output:?}");
     }
 }
 

@@ -93,7 +93,7 @@ fn list_shows_progress_and_holds_and_escapes_what_a_site_sent() {
 fn restore_waits_for_a_link_and_fails_with_the_problem_of_the_copy() {
     let polls = AtomicUsize::new(0);
     let fake = FakeBoard::new(move |method, _| {
-        if method != "_get_sites" {
+        if method != "get_sites" {
             return result(json!({"bucket": "photos"}));
         }
         let linked = polls.fetch_add(1, Ordering::Relaxed) > 0;

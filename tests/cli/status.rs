@@ -12,7 +12,7 @@ fn board_that_has_just_begun_to_wait_is_shown_as_waiting() {
                 "uptime_ms": 5000, "state": "active", "items": 0, "tombstones": 0,
                 "handover_pending": 0, "under_replicated": 0, "safe_to_unplug": true,
                 "problems": [], "store": "open", "counters": {}})),
-            "_get_health" => {
+            "get_health" => {
                 result(json!({"alerts": [{"kind": "board_waiting", "subject": subject}]}))
             }
             _ => error(-32_601, Value::Null),

@@ -216,23 +216,6 @@ fn watch_skips_key_that_is_invalid_in_environment() {
 }
 
 #[test]
-fn exact_watch_filters_locally_on_older_board() {
-    let board = FakeBoard::new(|method, params| {
-        let item = |key: &str| json!({"key": key, "value": 1, "version": "1"});
-        let items = [item("strong/door"), item("strong/doorbell")];
-        match method {
-            "get_cluster_state" => cluster(None),
-            _ if params["exact"] == true => error(-32_602, json!({"reason": "unknown parameter"})),
-            _ if params["since"] == 1 => error(-32_602, json!({"reason": "that was all"})),
-            _ => result(json!({"since": 1, "whole": true, "items": items})),
-        }
-    });
-    let output = board.run(&["watch", "--exact", "strong/door"]);
-    assert_eq!(text(&output.stdout), "strong/door 1\n");
-    assert!(text(&output.stderr).contains("that was all"));
-}
-
-#[test]
 #[ignore = "depends on real time: ./tests/run lab"]
 fn lock_retries_unreachable_board_only_during_wait() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -15,7 +15,7 @@ use roundel::base::call::{
     Call, CallError, Coverage, Finger, Health, MemberView, NodeRef, NodeState, Overview, Reply,
     Target,
 };
-use roundel::base::endpoint::{Name, SocketAddr};
+use roundel::base::endpoint::SocketAddr;
 use roundel::base::id::Id;
 use roundel::base::item::{Item, Key, Record};
 use roundel::base::keys::{CodeView, Digits, Fingerprint, KeyName, KeyView};
@@ -28,6 +28,7 @@ use roundel::runtime::door::{FrameConnection, serve};
 use roundel::runtime::gena;
 use roundel::runtime::http::{handle_datagram, post_datagram};
 use roundel::runtime::reception::Options;
+use roundel::service::health::Report;
 use roundel::service::method::Table;
 use roundel::service::{Backend, Environment, Service};
 use tokio::net::{TcpListener, UdpSocket};
@@ -51,10 +52,8 @@ pub struct State {
     pub store: String,
     /// Members that never answer a forwarded request.
     pub unresponsive: BTreeSet<Id>,
-    /// Members without protocol 5.
-    pub outdated: Vec<Name>,
     /// The services of other fakes, by board id.
-    pub others: BTreeMap<Id, Service<FakeBoard>>,
+    pub others: BTreeMap<Id, Service>,
     /// If set, the next call fails with this error.
     pub failure: Option<CallError>,
     pub calls: Vec<Call>,
@@ -226,11 +225,8 @@ impl State {
             Call::Relay { dest, .. } | Call::RelayToSite { dest, .. } => {
                 return Err(CallError::UnknownNode(*dest));
             }
-            Call::File(_) | Call::Check(_) => {
-                return Err(CallError::unavailable("this board has no files"));
-            }
             Call::Confirm { .. } => return Err(CallError::Invalid("compare again".into())),
-            other => panic!("{other:?} concerns items"),
+            _ => return Err(CallError::unavailable("this board has no files")),
         })
     }
 
@@ -300,7 +296,12 @@ impl State {
             uptime: Duration::from_millis(1_500),
             members: self.members.clone(),
             is_private: false,
-            outdated: self.outdated.clone(),
+            activity: Default::default(),
+            pair: Default::default(),
+            router_misses: None,
+            uplink: Default::default(),
+            admission: Default::default(),
+            revoked_count: 0,
             fingerprint: Fingerprint::Complete(Digits::of(&[1; 32])),
             settled: true,
             successors: vec![self.id],
@@ -372,7 +373,7 @@ pub fn member(id: Id, endpoint: SocketAddr, alive: bool) -> MemberView {
 /// A fake board that is served on loopback, with the same port for TCP and UDP.
 pub struct ServedBoard {
     pub board: FakeBoard,
-    pub service: Service<FakeBoard>,
+    pub service: Service,
     pub at: SocketAddr,
     pub frames: mpsc::Receiver<FrameConnection>,
     pub stop: watch::Sender<bool>,
@@ -407,7 +408,7 @@ pub async fn served() -> ServedBoard {
 /// A fake board and its service, without sockets.
 pub struct UnservedBoard {
     pub board: FakeBoard,
-    pub service: Service<FakeBoard>,
+    pub service: Service,
     /// Notifies the event publisher that the board may have changed.
     pub changed: watch::Sender<()>,
 }
@@ -423,7 +424,6 @@ pub fn unserved(setup: Setup, at: SocketAddr) -> UnservedBoard {
         state: NodeState::Active,
         store: "open".into(),
         unresponsive: BTreeSet::new(),
-        outdated: Vec::new(),
         others: BTreeMap::new(),
         failure: None,
         calls: Vec::new(),
@@ -431,9 +431,19 @@ pub fn unserved(setup: Setup, at: SocketAddr) -> UnservedBoard {
     })));
     let (changed, changes) = watch::channel(());
     let mut env = crate::environment::environment(setup.id, at);
-    env.publisher = gena::start(board.clone(), changes, seeded([2; 32], 0));
+    let source = board.clone();
+    let state = move || {
+        let board = source.clone();
+        async move {
+            let Ok(Reply::Overview(overview)) = board.call(Call::Overview).await else {
+                return None;
+            };
+            Some(Report::new(overview).into())
+        }
+    };
+    env.publisher = gena::start(state, changes, seeded([2; 32], 0));
     (setup.env)(&mut env);
-    let service = Service::with_table(board.clone(), env, setup.table);
+    let service = service_of(&board, env, setup.table);
     UnservedBoard {
         board,
         service,
@@ -488,7 +498,7 @@ async fn bind() -> (TcpListener, UdpSocket) {
 /// replies.
 async fn serve_udp(
     socket: UdpSocket,
-    service: Service<FakeBoard>,
+    service: Service,
     at: SocketAddr,
     mut posts: mpsc::Receiver<roundel::service::exchange::Post>,
 ) {
@@ -569,4 +579,10 @@ pub fn parse_error(status: u16, body: &str) -> (u16, i64, String) {
     let reason = answer["error"]["data"]["reason"].as_str();
     let reason = reason.unwrap_or_else(|| panic!("{body} gives no reason"));
     (status, code, reason.to_owned())
+}
+
+/// Returns a service on the board, with every front end.
+pub fn service_of(board: &FakeBoard, env: Environment, table: Table) -> Service {
+    let board = roundel::service::BoardHandle::new(board.clone());
+    Service::new(board, env, table, roundel::node::front_ends())
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
+use roundel::etcd::wire::{Framed, MESSAGE_BYTES_MAX, RangeRequest, RequestOp, TxnRequest};
 use roundel::service::duplex::{DuplexAnswer, DuplexBody, FieldList, Frame};
 use roundel::service::exchange::{Fields, Request, Transport};
 use roundel::service::stream::{Carrier, Headers, PieceFuture, Pieces, StreamRequest};
-use roundel::wire::etcd::{Framed, MESSAGE_BYTES_MAX, RangeRequest, RequestOp, TxnRequest};
 
 use crate::fake::{Setup, UnservedBoard, unserved};
 

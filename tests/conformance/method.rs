@@ -5,7 +5,7 @@ use roundel::base::call::{Call, CallError, Consistency, LeaveMode, WriteOutcome}
 use roundel::base::id::Id;
 use roundel::base::item::Key;
 use roundel::base::keys::Digits;
-use roundel::base::problem::Problem;
+use roundel::base::problem::StartupProblem;
 use serde_json::{Value, json};
 
 use crate::fake::{Setup, parse_error, served, served_with};
@@ -233,7 +233,8 @@ async fn state_methods_return_rounds_result_format() {
             "tombstones": 0, "tree_digest": "0".repeat(32), "handover_pending": 0,
             "under_replicated": 0, "safe_to_unplug": true, "unplug_reason": "", "problems": [],
             "store": "open", "replicated": "yes",
-            "counters": {"syncs": 12}, "memory_bytes": 9_000_000, "written_bytes": 70_000,
+            "counters": {"syncs": 12, "store_disk_bytes": 0, "store_free_bytes": 0},
+            "memory_bytes": 9_000_000, "written_bytes": 70_000,
             "operations": null})
     );
     assert_eq!(
@@ -392,8 +393,8 @@ async fn startup_problems_appear_in_state_stats_and_page() {
     let served = served_with(Setup {
         env: Box::new(|facts| {
             let of_file =
-                Problem::of_file("/boot/roundel.toml", Some(3), "<b> is wrong", "mend it");
-            let of_script = Problem::from_line("data: it was repaired").unwrap();
+                StartupProblem::of_file("/boot/roundel.toml", Some(3), "<b> is wrong", "mend it");
+            let of_script = StartupProblem::from_line("data: it was repaired").unwrap();
             facts.problems = vec![of_file, of_script].into();
         }),
         ..Setup::default()

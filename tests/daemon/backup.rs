@@ -188,33 +188,3 @@ fn plain_import_fires_triggers_unless_disabled() {
         });
     });
 }
-
-#[test]
-fn script_or_alias_shadows_newer_built_in_method() {
-    keyed(|board| {
-        let code = "function export_program() { return 'mine' }";
-        board
-            .call(
-                "set_method",
-                json!({"name": "export_program", "code": code}),
-            )
-            .unwrap();
-        board
-            .call(
-                "set_alias",
-                json!({"name": "set_private", "method": "echo"}),
-            )
-            .unwrap();
-        assert_eq!(board.call("export_program", json!({})).unwrap(), "mine");
-        assert_eq!(board.call("set_private", json!([7])).unwrap(), json!([7]));
-        for name in ["set_delay", "remove_delay", "get_delays"] {
-            board
-                .call("set_alias", json!({"name": name, "method": "echo"}))
-                .unwrap();
-        }
-        let code_of_job = "ring.delay('a', 60000, 'echo'); ring.cancel('a')";
-        assert_eq!(job(board, code_of_job).unwrap(), true);
-        let built_in = board.call("_export_program", json!({})).unwrap();
-        assert_eq!(built_in["program"]["methods"][0]["code"], code);
-    });
-}

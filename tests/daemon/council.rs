@@ -4,8 +4,8 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel::council::wire::{ENTRIES_MAX, ENTRY_BYTES_MAX, VALUE_BYTES_MAX};
 use roundel::security::key::ClusterKey;
-use roundel::wire::council::{ENTRIES_MAX, ENTRY_BYTES_MAX, VALUE_BYTES_MAX};
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::isolated;
 use roundel_test_support::process::{self, Process};
@@ -320,18 +320,5 @@ fn council_is_left_and_founded_again() {
         }
         assert_ne!(ids[0], ids[1]);
         assert_eq!(check(board, "status --json", 0, ""), "{\"id\":null}\n");
-    });
-}
-
-#[test]
-fn script_named_like_a_method_takes_precedence() {
-    keyed(|board| {
-        found(board);
-        put(board, "k", 1).unwrap();
-        let script = json!({"name": "get_entry", "code": "function get_entry() { return 'own' }"});
-        board.call("set_method", script).unwrap();
-        let entry = board.call("get_entry", json!({"key": "k"}));
-        assert_eq!(entry, Ok(json!("own")));
-        assert_eq!(check(board, "get k", 0, ""), "1\n");
     });
 }

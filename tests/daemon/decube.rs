@@ -9,11 +9,11 @@ use base64::engine::general_purpose::STANDARD;
 use roundel::base::item::Key;
 use roundel::base::limit;
 use roundel::base::tree::item_digest;
-use roundel::security::identity::verify;
-use roundel::wire::decube::Delta;
-use roundel::wire::decube::frame::{
+use roundel::decube::wire::Delta;
+use roundel::decube::wire::frame::{
     ACK, BATCH, DELTA, ERROR, Frame, Header, SYNC_REQUEST, SYNC_RESPONSE, Version,
 };
+use roundel::security::identity::verify;
 use roundel::wire::jsonrpc::Json;
 use roundel_test_support::client::read_to_end;
 use roundel_test_support::daemon::Daemon;

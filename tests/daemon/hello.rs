@@ -119,14 +119,14 @@ fn invalid_hello_is_rejected() {
         let mut other_cluster = hello(&me);
         other_cluster.cluster_name = "elsewhere".parse().unwrap();
         let mut newer = hello(&me);
-        newer.versions = vec![200];
+        newer.versions = vec![100];
         let mut no_key = hello(&me);
         no_key.public_key = vec![0x30; 91];
         no_key.contact.id = roundel::base::id::Id::of(&no_key.public_key);
         let cases = [
             (wrong_id, "the peer's id is not the hash of its public key"),
             (other_cluster, "the peer belongs to cluster 'elsewhere'"),
-            (newer, "supports only the protocol versions [200]"),
+            (newer, "which cannot work with this one"),
         ];
         for (hello, reason) in cases {
             let mut peer = Peer::connect(daemon.address);
@@ -142,7 +142,7 @@ fn invalid_hello_is_rejected() {
         ] {
             let refused = daemon.log_count("the peer's signature is not valid");
             let mut peer = Peer::connect(daemon.address);
-            let mut handshake = Handshake::new(mine);
+            let mut handshake = Handshake::new(mine, crate::peer::secret());
             peer.send(&handshake.first());
             let theirs = peer.receive().expect("it says hello");
             let answer = match signer {
@@ -197,7 +197,7 @@ fn peer_without_cluster_key_is_rejected_silently() {
         for forged in [None, Some([7; 32])] {
             let refused = daemon.log_count(reason);
             let mut peer = Peer::connect(daemon.address);
-            let mut handshake = Handshake::new(hello(&me));
+            let mut handshake = Handshake::new(hello(&me), crate::peer::secret());
             peer.send(&handshake.first());
             let theirs = peer.receive().expect("it says hello");
             let answer = match handle(&mut handshake, theirs, &me) {

@@ -219,16 +219,15 @@ fn roster_with_invalid_cluster_parameters_is_rejected() {
     with_board(|daemon| {
         for (points, copies) in [(many, 3), (0, 3), (128, 0), (128, u8::MAX)] {
             let me = new_identity();
-            // The lower cluster id survives a merge, so the board requests to join this cluster.
             let mut mine = hello(&me);
             (mine.cluster, mine.established_ms) = (Some(cluster(128, 3)), 1);
             let mut peer = Peer::greet_with_callback(daemon.address, &me, mine);
             let request = peer.receive_until(|message| match message {
-                Message::RingCall { body, .. } => matches!(body, RingCall::Join { .. }),
+                Message::RingCall { body, .. } => matches!(body, RingCall::Digest(_)),
                 _ => false,
             });
             let Some(Message::RingCall { call, .. }) = request else {
-                panic!("the board asks to join: {request:?}");
+                panic!("the board compares rosters: {request:?}");
             };
             let members = [me.id(), id_of(daemon)];
             let state = RosterState {

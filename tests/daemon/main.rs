@@ -30,6 +30,7 @@ mod link;
 mod lock;
 mod log;
 mod merge;
+mod name;
 mod object;
 mod owner;
 mod path;

@@ -134,11 +134,7 @@ fn bad_change_names_its_cause_and_changes_nothing() {
 #[test]
 fn script_api_gives_the_same_results_in_a_dry_run_and_a_real_one() {
     keyed(|board| {
-        // A script with the name of a new method does not affect the API.
-        let own = json!({"name": "add_count", "code": "function add_count() { return 'own' }"});
-        board.call("set_method", own).unwrap();
-        assert_eq!(board.call("add_count", json!(["n"])).unwrap(), "own");
-        board.call("_add_count", json!(["n", 10])).unwrap();
+        board.call("add_count", json!(["n", 10])).unwrap();
         board.call("add_elements", json!(["s", ["old"]])).unwrap();
         let steps = json!([
             ["ring.count('n')", 11],

@@ -536,23 +536,20 @@ fn dry_run_changes_no_file_and_does_not_raise_the_ring() {
 }
 
 #[test]
-fn script_uses_files_with_its_own_scope_and_precedes_the_built_in_method() {
+fn script_uses_files_with_its_own_scope() {
     keyed(|board| {
-        let code = "function get_object(file) { \
-            return ring.call('_get_object', {...file, encoding: 'text'}).text }";
-        let method = json!({"name": "get_object", "code": code, "scope": "read"});
+        let code = "function read_text(file) { \
+            return ring.call('get_object', {...file, encoding: 'text'}).text }";
+        let method = json!({"name": "read_text", "code": code, "scope": "read"});
         board.call("set_method", method).unwrap();
-        board
-            .call("set_alias", json!({"name": "put_object", "method": "echo"}))
-            .unwrap();
-        assert_eq!(board.call("put_object", json!([1])), Ok(json!([1])));
+        // The manual of 0.2.0 allows a leading underscore.
         let code = "ring.call('_put_object', {bucket: 'box', key: 'a', text: 'hello'}).size";
         assert_eq!(
             board.call("post_job", json!({"code": code, "timeout": 5_000})),
             Ok(json!(5))
         );
-        assert_eq!(board.call("get_object", file("box/a")), Ok(json!("hello")));
-        let refused = call_as(board, Scope::Read, "get_object", file("box/a"));
+        assert_eq!(board.call("read_text", file("box/a")), Ok(json!("hello")));
+        let refused = call_as(board, Scope::Read, "read_text", file("box/a"));
         assert!(
             reason(&refused["error"]).contains("scope 'write'"),
             "{refused}"

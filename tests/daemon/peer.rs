@@ -8,9 +8,12 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use roundel::base::member::{Contact, IncarnationId};
 use roundel::proto::session::link::LinkKeys;
-use roundel::proto::session::{Handshake, HandshakeContext, HandshakeError, Step, VERSIONS};
+use roundel::proto::session::{
+    Format, Handshake, HandshakeContext, HandshakeError, Step, versions,
+};
 use roundel::security::identity::{Identity, Signer};
 use roundel::security::key::{ClusterKey, Keyring};
+use roundel::security::seal::Secret;
 use roundel::wire::frame::{self, Frame};
 use roundel::wire::peer::{Hello, Message, PairingState, RosterDigest};
 use roundel_test_support::client::Client;
@@ -49,7 +52,7 @@ pub fn handle(
 /// Builds the hello of a board that has the same cluster name but is in no ring.
 pub fn hello(identity: &Identity) -> Hello {
     Hello {
-        versions: VERSIONS.to_vec(),
+        versions: versions(Format::Keys..=Format::History, false),
         nonce: [7; 32],
         public_key: identity.public_key().to_vec(),
         cluster_name: CLUSTER.parse().expect("a name"),
@@ -60,7 +63,7 @@ pub fn hello(identity: &Identity) -> Hello {
         wall_ms: 0,
         knowledge: RosterDigest::default(),
         kids: vec![cluster_key().kid().0],
-        share: [9; 32],
+        share: secret().share(),
         door: PairingState::Shut,
         contact: Contact {
             id: identity.id(),
@@ -132,7 +135,7 @@ impl Peer {
     }
 
     fn complete_hello(mut self, identity: &Identity, mine: Hello) -> Self {
-        let mut handshake = Handshake::new(mine);
+        let mut handshake = Handshake::new(mine, secret());
         self.send(&handshake.first());
         loop {
             let message = self.receive().expect("the hello goes on");
@@ -210,4 +213,9 @@ impl Peer {
     pub fn wait_closed(&mut self) {
         assert!(self.receive_until(|_| false).is_none());
     }
+}
+
+/// The secret of the share in every hello of a test.
+pub fn secret() -> Secret {
+    Secret::new([9; 32])
 }

@@ -27,7 +27,7 @@ fn runs(board: &Daemon, name: &str) -> Vec<Value> {
     log["runs"].as_array().unwrap().clone()
 }
 
-fn wait_for(board: &Daemon, name: &str, outcome: &str, count: usize) -> Value {
+pub fn wait_for(board: &Daemon, name: &str, outcome: &str, count: usize) -> Value {
     until(outcome, DEADLINE, || {
         let runs = runs(board, name);
         let mut matching = runs.iter().filter(|run| run["outcome"] == outcome);

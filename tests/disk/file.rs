@@ -141,7 +141,7 @@ fn block_that_is_damaged_on_every_board_fails_the_download_and_is_reported() {
         let read = download(board.client(), "0").map(|file| file.map(|bytes| bytes.len()));
         assert!(read.is_err(), "{read:?}");
         until("the bucket is reported", READY_TIME_MAX, || {
-            let state = board.call("_get_file_state", json!({}));
+            let state = board.call("get_file_state", json!({}));
             let state = state.map_err(|error| error.to_string())?;
             let is_named = state["damaged_buckets"] == json!([BUCKET]);
             is_named.then_some(()).ok_or_else(|| state.to_string())

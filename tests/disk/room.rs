@@ -203,7 +203,7 @@ fn block_whose_sync_or_writeback_fails_gets_no_record() {
             File::create(&leftover).unwrap();
             assert_eq!(upload(&mut model, board, 2, 1), Outcome::Acknowledged);
             until_true("the sweep ends", TIME_MAX, || !leftover.exists());
-            let stored = || board.call("_get_file_state", json!({})).unwrap()["bytes"].clone();
+            let stored = || board.call("get_file_state", json!({})).unwrap()["bytes"].clone();
             let (before, files) = (stored(), block_files(&ring.cards[0].data()));
             let fault = Fault::start(board, &format!("{call}:error=EIO"));
             assert_ne!(upload(&mut model, board, 0, 6), Outcome::Acknowledged);

@@ -21,7 +21,6 @@ use roundel_base::time::{Now, Time, WallTime};
 use roundel_proto::board::{Board, LinkCommand, LinkEvent, LinkId, Route, Transmit};
 use roundel_security::key::ClusterKey;
 use roundel_wire::frame::Frame;
-use roundel_wire::peer::Message;
 
 use super::fault::Captured;
 use super::node::Node;
@@ -132,8 +131,6 @@ pub struct World {
     pub received: Vec<Frame>,
     /// Firings that are due, with the index of their board. The test completes them.
     pub due: Vec<(usize, Firing)>,
-    /// Boards that act as an older release, which rejects program frames.
-    pub old_release: BTreeSet<usize>,
     /// The service's reply to a forwarded request. With `None` the request is echoed.
     pub forwarded_reply: Option<Bytes>,
     /// The identities that clones take. Further ones are random.
@@ -188,7 +185,6 @@ impl World {
             misdirected: 0,
             received: Vec::new(),
             due: Vec::new(),
-            old_release: BTreeSet::new(),
             forwarded_reply: None,
             spare_identities: Vec::new(),
         }
@@ -390,10 +386,6 @@ impl World {
                 return self.received.extend(sealed.as_ref().map(frame_of));
             }
         };
-        let kind = transmit.bytes[1];
-        if kind == Message::PROGRAM && self.old_release.contains(&to) {
-            return self.refuse_frame(to, there, kind);
-        }
         let is_cut = self.cut.contains(&(index, to));
         if is_cut && !self.streams_stall {
             return;
@@ -429,17 +421,6 @@ impl World {
                 );
             }
         }
-    }
-
-    /// Sends the error with which an older release answers an unknown frame type.
-    fn refuse_frame(&mut self, index: usize, link: LinkId, kind: u8) {
-        let text = "not known here".to_owned();
-        let refusal = Transmit {
-            to: Route::Link(link),
-            bytes: Message::Error { kind, text }.encode(),
-            after: None,
-        };
-        self.transmit(index, &refusal);
     }
 
     /// Runs until nothing is due before `until`.

@@ -62,13 +62,6 @@ pub struct Node {
     pub election: Election,
     /// The setting `pairing`. A key that was generated without it is like one of an older release.
     pub pairs: bool,
-    /// The board acts as an older release that does not offer protocol version 5, and so does not
-    /// encrypt its links.
-    pub is_outdated: bool,
-    /// The board offers only protocol version 2, like the first release, and so has no strong keys.
-    pub is_first_release: bool,
-    /// The board offers protocols up to 5, and so sends no reports about its data.
-    pub lacks_reports: bool,
     /// The board's image is on trial, so its store keeps its format.
     pub is_on_trial: bool,
     /// The generation of the board's keys that `storage` last saw. A change clears the owner's
@@ -123,10 +116,7 @@ impl Node {
             diskless: false,
             election: Election::default(),
             pairs: true,
-            is_outdated: false,
-            is_first_release: false,
             capacity_bytes: None,
-            lacks_reports: false,
             is_on_trial: false,
             generation: 0,
             store_delay: Duration::from_millis(1),
@@ -265,17 +255,8 @@ impl World {
         let rng = seeded([index as u8; 32], node.incarnation);
         let hardware = Id::of(&index.to_be_bytes());
         let mut board = Board::new(settings, Box::new(signer), now, rng).with_hardware(hardware);
-        if node.is_outdated {
-            board = board.with_protocols(roundel_proto::session::VERSIONS.to_vec());
-        }
         if node.is_on_trial {
-            board = board.with_protocols(vec![2, 3, 5, 6]);
-        }
-        if node.lacks_reports {
-            board = board.with_protocols(vec![2, 3, 4, 5]);
-        }
-        if node.is_first_release {
-            board = board.with_protocols(vec![2]);
+            board = board.on_trial();
         }
         node.generation = board.keys().generation();
         node.storage.owner.take_if(|_| node.generation > 0);

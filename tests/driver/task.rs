@@ -35,8 +35,6 @@ impl TaskRing {
 }
 
 impl Ring for TaskRing {
-    const HAS_CLAIMS: bool = true;
-
     async fn call(&self, call: Call) -> Result<Reply, CallError> {
         let number = self.next_number();
         self.0.lock().unwrap().calls.push((number, call));

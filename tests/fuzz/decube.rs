@@ -7,8 +7,8 @@ use roundel::base::limit;
 use roundel::base::member::ClusterId;
 use roundel::base::merge::{BoardTag, Merged, Mutation, Writer, join, shown};
 use roundel::base::version::Stamp;
-use roundel::wire::decube::frame::{DELTA, Frame, Header, Version};
-use roundel::wire::decube::{Batch, Change, Delta, Sender, SyncRequest, emit_deltas, token};
+use roundel::decube::wire::frame::{DELTA, Frame, Header, Version};
+use roundel::decube::wire::{Batch, Change, Delta, Sender, SyncRequest, emit_deltas, token};
 use roundel::wire::jsonrpc::Json;
 
 /// A frame. A fuzzer rarely finds a checksum, so the input is also tried as a payload.

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use roundel::wire::etcd::{
+use roundel::etcd::wire::{
     AlarmRequest, AuthenticateRequest, DecodeError, FrameDecoder, Framed, LeaseTimeToLiveRequest,
     Message, TxnRequest, WatchRequest, decode, encode_status_message, frames_from_json,
     parse_timeout,

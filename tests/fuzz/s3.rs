@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use roundel::base::object::ChecksumAlgorithm;
+use roundel::s3::wire::chunked::{Decoder, Piece, Trailer};
+use roundel::s3::wire::xml::Writer;
+use roundel::s3::wire::{Authorization, Code, Error, Head, Operation, Payload, date, document};
 use roundel::security::sigv4::Signer;
-use roundel::wire::s3::chunked::{Decoder, Piece, Trailer};
-use roundel::wire::s3::xml::Writer;
-use roundel::wire::s3::{Authorization, Code, Error, Head, Operation, Payload, date, document};
 
 /// The first line is `METHOD TARGET`, and each further line a header field.
 pub fn signature(bytes: &[u8]) {

@@ -15,9 +15,11 @@ use roundel::base::member::{Contact, IncarnationId};
 use roundel::base::version::Stamp;
 use roundel::proto::session::datagram::{Datagrams, Party};
 use roundel::proto::session::link::LinkKeys;
-use roundel::proto::session::{Handshake, HandshakeContext, Step, VERSIONS};
+use roundel::proto::session::{Format, Handshake, HandshakeContext, Step, versions};
+use roundel::security::cipher::Algorithm;
 use roundel::security::identity::{Identity, Signer};
 use roundel::security::key::{ClusterKey, Keyring};
+use roundel::security::seal::Secret;
 use roundel::wire::frame::Frame;
 use roundel::wire::peer::{Hello, Message, PairingState, RosterDigest};
 
@@ -96,7 +98,7 @@ fn hello(board: usize, kids: &[u8], pairing: PairingState) -> Hello {
     let identity = &identities()[board];
     let number = board as u8 + 1;
     Hello {
-        versions: VERSIONS.to_vec(),
+        versions: versions(Format::Keys..=Format::History, false),
         nonce: [number; 32],
         public_key: identity.public_key().to_vec(),
         cluster_name: "home".parse().expect("a name"),
@@ -107,7 +109,7 @@ fn hello(board: usize, kids: &[u8], pairing: PairingState) -> Hello {
         high_water: Stamp::default(),
         wall_ms: 0,
         kids: kids.iter().map(|number| key(*number).kid().0).collect(),
-        share: [number; 32],
+        share: Secret::new([number; 32]).share(),
         door: pairing,
         contact: Contact {
             id: identity.id(),
@@ -188,7 +190,12 @@ fn hellos(keys: u8, commands: &[Command]) {
         hello(0, key_numbers[0], pairing),
         hello(1, key_numbers[1], pairing),
     ];
-    let mut sides = mine.clone().map(|it| Some(Handshake::new(it)));
+    let mut sides = [0, 1].map(|it| {
+        Some(Handshake::new(
+            mine[it].clone(),
+            Secret::new(mine[it].nonce),
+        ))
+    });
     let mut sent: Vec<Frame> = mine
         .iter()
         .cloned()
@@ -233,12 +240,9 @@ fn hellos(keys: u8, commands: &[Command]) {
 
 /// One direction of a link: a frame is accepted only if it is the next one and is unmodified.
 fn link(commands: &[Command]) {
-    let hellos = [
-        hello(0, &[1], PairingState::Shut),
-        hello(1, &[1], PairingState::Shut),
-    ];
-    let mut from = LinkKeys::new(&key(1), &hellos[0], &hellos[1]);
-    let mut to = LinkKeys::new(&key(1), &hellos[1], &hellos[0]);
+    let (a, b) = (Id::of(b"a"), Id::of(b"b"));
+    let end = |digests| LinkKeys::new(&key(1), &[1; 32], Algorithm::ChaCha20Poly1305, digests);
+    let (mut from, mut to) = (end([&a, &b]), end([&b, &a]));
     let (mut plain, mut sealed): (Vec<Frame>, Vec<Frame>) = (vec![], vec![]);
     let mut next = 0;
     for command in commands {

@@ -225,7 +225,7 @@ fn reset_board_refuses_the_s3_key_of_its_former_ring() {
 fn board_is_erased_through_another_as_the_page_does() {
     let ring = Ring::with_key("erase-forwarded");
     let id = ring.call(2, "get_node_state", json!({}))["hash"].take();
-    let request = json!({"jsonrpc": "2.0", "id": 1, "method": "_erase_board",
+    let request = json!({"jsonrpc": "2.0", "id": 1, "method": "erase_board",
         "params": {"node": id, "discard": false}, "dest": id, "forward": true});
     let response = ring.boards[0].client().post(request.to_string().as_bytes());
     assert_eq!(response.json()["result"]["accepted"], true, "{response:?}");

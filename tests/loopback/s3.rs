@@ -5,7 +5,7 @@
 use std::time::UNIX_EPOCH;
 
 use ::ring::{digest, hmac};
-use roundel::wire::s3::date;
+use roundel::s3::wire::date;
 use roundel_test_support::client::Response;
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::wait::until;

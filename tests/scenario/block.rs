@@ -30,24 +30,22 @@ fn with_blocks(world: &mut World, boards: &[usize], count: u128) {
 }
 
 #[test]
-fn repair_of_a_block_reads_only_its_key_range_unless_the_peer_is_older() {
-    for is_older in [false, true] {
-        let mut world = formed(2);
-        with_blocks(&mut world, &[0, 1], 1_000);
-        world.kill(1);
-        let items = &mut world.nodes[1].storage.items;
-        let missed = items.keys().nth(700).unwrap().clone();
-        items.remove(&missed);
-        world.run_for(SECOND * 10);
-        (world.nodes[0].first_scan, world.nodes[1].lacks_reports) = (None, is_older);
-        world.sent.clear();
-        world.start(1);
-        world.run_for(SECOND * 5);
-        assert_eq!(blocks(&world), [1_000; 2]);
-        let start = KeyRange::of(&missed).after().filter(|_| !is_older);
-        assert_eq!(world.nodes[0].first_scan, Some(start));
-        assert_eq!(world.sent.contains_key(&BLOCK_FRAME), !is_older);
-    }
+fn repair_of_a_block_reads_only_its_key_range() {
+    let mut world = formed(2);
+    with_blocks(&mut world, &[0, 1], 1_000);
+    world.kill(1);
+    let items = &mut world.nodes[1].storage.items;
+    let missed = items.keys().nth(700).unwrap().clone();
+    items.remove(&missed);
+    world.run_for(SECOND * 10);
+    world.nodes[0].first_scan = None;
+    world.sent.clear();
+    world.start(1);
+    world.run_for(SECOND * 5);
+    assert_eq!(blocks(&world), [1_000; 2]);
+    let start = KeyRange::of(&missed).after();
+    assert_eq!(world.nodes[0].first_scan, Some(start));
+    assert!(world.sent.contains_key(&BLOCK_FRAME));
 }
 
 #[test]
@@ -72,32 +70,25 @@ fn second_source_of_a_refill_does_not_start_again_and_again() {
 
 #[test]
 fn filter_in_parts_frees_garbage_and_no_block_in_use() {
-    for has_older_board in [false, true] {
-        let mut world = ring(5);
-        (0..5).for_each(|at| world.kill(at));
-        world.nodes[4].lacks_reports = has_older_board;
-        world.use_format_3(&all(5));
-        world.start_all();
-        world.converge(&all(5), SECOND * 20);
-        for number in 0..40 {
-            put(&mut world, 0, &number.to_string(), (number, 9_000)).unwrap();
-        }
-        world.run_for(CYCLES);
-        // A start probes the disk, and the others learn the number from its reports.
-        world.kill(0);
-        world.nodes[0].reported_items = 1_000_000;
-        world.start(0);
-        (30..40).for_each(|number| delete(&mut world, 1, &number.to_string()));
-        world.sent.clear();
-        world.run_for(CYCLES * 2);
-        assert_eq!(blocks(&world).iter().sum::<usize>(), 3 * 30);
-        for number in 0..30 {
-            assert_eq!(get(&mut world, 2, &number.to_string()), Ok(number));
-        }
-        let has_parts = world
-            .sent
-            .get(&BLOCK_FRAME)
-            .is_some_and(|bytes| *bytes > 1 << 20);
-        assert_eq!(has_parts, !has_older_board);
+    let mut world = ring(5);
+    for number in 0..40 {
+        put(&mut world, 0, &number.to_string(), (number, 9_000)).unwrap();
     }
+    world.run_for(CYCLES);
+    // A start probes the disk, and the others learn the number from its reports.
+    world.kill(0);
+    world.nodes[0].reported_items = 1_000_000;
+    world.start(0);
+    (30..40).for_each(|number| delete(&mut world, 1, &number.to_string()));
+    world.sent.clear();
+    world.run_for(CYCLES * 2);
+    assert_eq!(blocks(&world).iter().sum::<usize>(), 3 * 30);
+    for number in 0..30 {
+        assert_eq!(get(&mut world, 2, &number.to_string()), Ok(number));
+    }
+    let has_parts = world
+        .sent
+        .get(&BLOCK_FRAME)
+        .is_some_and(|bytes| *bytes > 1 << 20);
+    assert!(has_parts);
 }

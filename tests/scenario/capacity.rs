@@ -3,7 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, HealthProblem, Reply, StrongCall};
+use roundel_base::call::{Call, CallError, Reply, StrongCall};
+use roundel_base::health::{Problem, Strong};
 use roundel_base::item::Value;
 use roundel_base::strong::capacity::Limit;
 use roundel_base::strong::request::{LeaseBinding, Step, Transaction};
@@ -51,8 +52,8 @@ fn fill_leases(world: &mut World, numbers: Range<u64>) -> Vec<CallError> {
     errors
 }
 
-fn warning(limit: Limit, percent: u64) -> [HealthProblem; 1] {
-    [HealthProblem::StrongKeysNearLimit { limit, percent }]
+fn warning(limit: Limit, percent: u64) -> [Problem; 1] {
+    [Problem::Strong(Strong::NearLimit(limit, percent))]
 }
 
 #[test]
@@ -124,16 +125,12 @@ fn the_last_keys_are_reserved_for_locks() {
 }
 
 #[test]
-fn board_without_protocol_5_gets_the_generic_error_at_the_byte_limit() {
+fn every_board_names_the_byte_limit() {
     let mut world = formed(2);
     world.put(0, "strong/a", "1").unwrap();
     wait_for_voters(&mut world, 0, &all(2));
     let current = leader(&mut world, 0);
-    let outdated = 1 - current;
-    world.kill(outdated);
-    world.nodes[outdated].is_outdated = true;
-    world.start(outdated);
-    world.converge(&all(2), SECOND * 10);
+    let follower = 1 - current;
     let large = |number| {
         let value = Value::Binary(vec![0; 523_000].into());
         write(&format!("strong/{number}"), value, LeaseBinding::Free)
@@ -143,9 +140,9 @@ fn board_without_protocol_5_gets_the_generic_error_at_the_byte_limit() {
     }
     let refused = world.request(current, large(15));
     assert_eq!(refused, Err(CallError::NoRoom(Limit::Bytes)));
-    assert_eq!(world.request(outdated, large(15)), Err(CallError::Full));
+    assert_eq!(world.request(follower, large(15)), refused);
     assert_eq!(problems(&mut world, current), warning(Limit::Bytes, 93));
     world
-        .request(outdated, large(0))
+        .request(follower, large(0))
         .expect("it replaces a value");
 }

@@ -52,8 +52,7 @@ fn assert_has_all(world: &mut World, names: &[&str], case: &str) {
 
 fn assert_no_loss(world: &mut World, case: &str) {
     for at in 0..world.nodes.len() {
-        let troubles = format!("{:?}", world.overview(at).health.troubles);
-        assert!(!troubles.contains("RecordsLost"), "{case}: {troubles}");
+        assert!(!crate::reports_lost_records(world, at), "{case}");
     }
 }
 
@@ -81,7 +80,7 @@ fn clone_joins_as_a_new_board_whichever_starts_first_and_has_newer_files() {
         assert_eq!(yielded(&world), [count], "{case}");
         assert_has_all(&mut world, &["old", "newer"], &case);
         for at in 0..=count {
-            let troubles = world.overview(at).health.troubles;
+            let troubles = world.overview(at).health.problems;
             assert!(
                 troubles.is_empty() || (count, first) == (1, 1),
                 "{case}: {troubles:?}"
@@ -307,6 +306,5 @@ fn clone_whose_own_store_was_damaged_still_reports_the_loss() {
     world.start(0);
     run_searches(&mut world, 3);
     assert_eq!(yielded(&world), [1]);
-    let troubles = format!("{:?}", world.overview(1).health.troubles);
-    assert!(troubles.contains("RecordsLost"), "{troubles}");
+    assert!(crate::reports_lost_records(&mut world, 1));
 }

@@ -347,7 +347,7 @@ fn handshake_as(
         keyring: &keyring,
         admits: &|_, _| true,
     };
-    let mut handshake = Handshake::new(mine);
+    let mut handshake = Handshake::new(mine, roundel_security::seal::Secret::new([9; 32]));
     let Ok(Step::Send(ack)) = handshake.handle(Message::Hello(theirs), &terms) else {
         panic!("a hello is acknowledged")
     };

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use roundel_base::access::Access;
-use roundel_base::activity::{Activity, KeyCall};
+use roundel_base::activity::Activity;
 use roundel_base::call::Call;
-use roundel_base::internal::InternalCall;
-use roundel_base::keys::COUNTER_AWAITS_ADMISSION;
 use roundel_base::outsider::MergeStep;
 
 use crate::driver::World;
@@ -46,7 +44,7 @@ fn absent_board_gets_no_key_and_never_replaces_the_password() {
         for _ in 0..2 {
             run_searches(&mut world, 2);
             assert!(!world.board(visitor).keys().is_confirmed());
-            assert_eq!(world.counter(visitor, COUNTER_AWAITS_ADMISSION), 1);
+            assert!(world.overview(visitor).admission.is_asking);
             for at in 0..visitor {
                 assert_eq!(waiting(&mut world, at), [world.nodes[visitor].id]);
                 world.kill(at);
@@ -92,7 +90,7 @@ fn ring_of_two_goes_on_and_its_other_board_returns_with_one_accept_and_all_data(
         // Only the absent board knows of this copy, which shares the blocks of its original.
         world.kill(0);
         world.run_for(SECOND * 30);
-        let carry_on = Call::Check(roundel_base::internal::InternalCall::CarryOn);
+        let carry_on = Call::CarryOn;
         drop(world.request(1, carry_on));
         world.run_for(SECOND * 5);
         file::copy(&mut world, 1, "original", "copy");
@@ -211,8 +209,8 @@ fn absent_board_that_was_confirmed_elsewhere_cannot_revoke_the_owners_board() {
     assert_ne!(world.board(0).activity(), Activity::Out);
 }
 
-fn key_call(world: &mut World, at: usize, call: KeyCall) -> Result<(), String> {
-    let reply = world.request(at, Call::Check(InternalCall::Key(call)));
+fn key_call(world: &mut World, at: usize, call: Call) -> Result<(), String> {
+    let reply = world.request(at, call);
     reply.map(drop).map_err(|error| error.to_string())
 }
 
@@ -226,13 +224,13 @@ fn ring_does_not_confirm_itself_without_a_board() {
         let (mut world, last) = (paired(count), count - 1);
         world.kill(last);
         world.run_for(SECOND * absence);
-        let refusal = key_call(&mut world, 0, KeyCall::ConfirmAll).unwrap_err();
+        let refusal = key_call(&mut world, 0, Call::ConfirmAll).unwrap_err();
         assert!(refusal.contains("offline: "), "{refusal}");
         world.run_for(SECOND * 20);
         assert!((0..last).all(|at| access(&world, at) == Access::Provisional));
         world.start(last);
         world.converge(&all(count), SECOND * 30);
-        key_call(&mut world, 0, KeyCall::ConfirmAll).unwrap();
+        key_call(&mut world, 0, Call::ConfirmAll).unwrap();
         world.run_for(SECOND * 5);
         assert!(world.is_converged(&all(count)));
         assert!((0..count).all(|at| access(&world, at) == Access::Keyed));
@@ -246,7 +244,7 @@ fn closed_board_ends_the_pairing_of_its_ring_with_a_new_key() {
     world.key = None;
     (0..2).for_each(|at| world.start(at));
     world.converge(&[0, 1], SECOND * 10);
-    key_call(&mut world, 0, KeyCall::Close).unwrap();
+    key_call(&mut world, 0, Call::CloseRing).unwrap();
     world.request(0, Call::Rotate { without: None }).unwrap();
     world.kill(0);
     world.start(0);
@@ -261,7 +259,7 @@ fn closed_board_ends_the_pairing_of_its_ring_with_a_new_key() {
 fn closed_board_that_a_confirmation_has_left_out_returns_with_one_accept() {
     let mut world = paired(3);
     world.put(0, "lamp", "on").unwrap();
-    (0..3).for_each(|at| key_call(&mut world, at, KeyCall::Close).unwrap());
+    (0..3).for_each(|at| key_call(&mut world, at, Call::CloseRing).unwrap());
     world.kill(2);
     world.run_for(SECOND * 20);
     confirm(&mut world, 0);

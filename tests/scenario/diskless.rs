@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use roundel_base::call::{
-    Call, CallError, Consistency, Event, HealthProblem, LeaveMode, NodeState, Reply, Target,
+    Call, CallError, Consistency, Event, LeaveMode, NodeState, Reply, Target,
 };
+use roundel_base::health::{Disk, Membership, Outage, Problem};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::{RingMode, Standing};
 
 use crate::driver::World;
-use crate::{SECOND, all, is_removal_blocked, problems};
+use crate::{SECOND, all, problems};
 
 const GRACE: Duration = Duration::from_secs(600);
 
@@ -58,13 +59,23 @@ fn diskless_board_joins_coordinates_and_stores_nothing() {
     assert_eq!(own.state, NodeState::Active);
     assert_eq!(own.health.risk, None);
     let reason = "the card is read-only".to_owned();
-    assert_eq!(own.health.troubles, [HealthProblem::Diskless(reason)]);
+    let (board, reason, former) = (roundel_base::health::Board::own(&own), Some(reason), None);
+    assert_eq!(
+        own.health.problems,
+        [Disk::Missing {
+            board,
+            reason,
+            former
+        }
+        .into()]
+    );
     let health = world.overview(0).health;
     assert_eq!(health.risk, None);
-    let reported = &health.troubles[..];
-    let is_named =
-        matches!(reported, [HealthProblem::DisklessMember(name)] if name.starts_with("board3 "));
-    assert!(is_named, "{reported:?}");
+    let reported = &health.problems[..];
+    let [Problem::Disk(Disk::Missing { board, .. })] = reported else {
+        panic!("{reported:?}");
+    };
+    assert!(board.to_string().starts_with("board3 "));
 }
 
 #[test]
@@ -192,7 +203,15 @@ fn diskless_boards_have_no_vote_on_removing_a_storage_member() {
         assert_eq!(standing(&mut world, at, 1), Some(Standing::Member));
     }
     let reported = problems(&mut world, 2);
-    assert!(is_removal_blocked(&reported, 1, 2, 2), "{reported:?}");
+    let is_alone = |it: &_| matches!(it, Problem::Outage(Outage::Offline(it)) if it.leaves_one);
+    assert!(reported.iter().any(is_alone), "{reported:?}");
+    let removal = world
+        .overview(2)
+        .members
+        .iter()
+        .find_map(|it| it.giving_up)
+        .unwrap();
+    assert_eq!((removal.present, removal.needed), (1, 2));
     world.start(1);
     world.converge(&all(4), SECOND * 10);
     assert_eq!(world.get(1, "k3").unwrap(), "\"v3\"");
@@ -283,9 +302,9 @@ fn diskless_board_waits_for_a_ring_instead_of_founding_one() {
             let overview = world.overview(at);
             assert!(overview.cluster.is_none());
             assert_eq!(overview.state, NodeState::Activating);
-            let reported = overview.health.troubles;
+            let reported = overview.health.problems;
             assert!(
-                reported.contains(&HealthProblem::NoRingToFound),
+                reported.contains(&Problem::Membership(Membership::NoRingToFound)),
                 "{reported:?}"
             );
         }
@@ -400,8 +419,10 @@ fn partial_ring_rejects_a_diskless_board_and_reports_why() {
     world.run_for(SECOND * 5);
     assert!(world.overview(2).cluster.is_none());
     let reported = problems(&mut world, 2);
-    let is_named =
-        |it: &HealthProblem| matches!(it, HealthProblem::NotAdmitted(it) if it.contains("partial"));
+    let is_named = |it: &Problem| match it {
+        Problem::Membership(Membership::NotAdmitted(it)) => it.contains("partial"),
+        _ => false,
+    };
     assert!(reported.iter().any(is_named), "{reported:?}");
     assert_eq!(standing(&mut world, 0, 2), None);
     let sponsor = world.nodes[0].endpoint;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use roundel_base::activity::{Activity, Exclusion, KeyCall, Wait};
+use roundel_base::activity::{Activity, Exclusion, Wait};
 use roundel_base::call::{Call, Reply};
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::pair::META_LOCKED_OUT;
 use roundel_security::key::ClusterKey;
 
@@ -53,8 +52,8 @@ fn accept(world: &mut World, board: usize) {
 
 /// Returns the state of each excluded board, and whether it is running.
 fn excluded(world: &mut World, at: usize) -> Vec<(Exclusion, bool)> {
-    let reply = world.request(at, Call::Check(InternalCall::Key(KeyCall::Excluded)));
-    let Ok(Reply::Check(InternalReply::Excluded(boards))) = reply else {
+    let reply = world.request(at, Call::Excluded);
+    let Ok(Reply::Excluded(boards)) = reply else {
         panic!("{reply:?}");
     };
     assert!(boards.iter().all(|board| board.name.is_some()));
@@ -76,11 +75,7 @@ fn removed_board_is_revoked_and_stays_out_although_it_has_removed_its_ring() {
     world.kill(0);
     restart(&mut world, 1);
     assert_eq!(world.board(1).activity(), Activity::Out);
-    for call in [
-        Call::Check(InternalCall::CarryOn),
-        Call::Define(vec![]),
-        Call::MakeCode,
-    ] {
+    for call in [Call::CarryOn, Call::Define(vec![]), Call::MakeCode] {
         let error = world.request(1, call).unwrap_err().to_string();
         assert!(error.contains("was revoked"), "{error}");
     }
@@ -214,9 +209,7 @@ fn urgent_rotation_ends_all_earlier_keys_on_every_board() {
     let mut world = ring(3);
     rotate(&mut world, 0, None);
     world.kill(2);
-    world
-        .request(0, Call::Check(InternalCall::Key(KeyCall::RotateNow)))
-        .unwrap();
+    world.request(0, Call::RotateNow).unwrap();
     world.start(2);
     world.run_for(SECOND * 3);
     assert!((0..3).all(|at| world.board(at).keys().client_keyring().keys().count() == 1));
@@ -235,7 +228,7 @@ fn strong_keys_work_in_the_ring_and_on_the_reset_board_whichever_is_revoked() {
         rotate(&mut world, other, Some(revoked));
         world.start(revoked);
         discover(&mut world);
-        let reset = Call::Check(InternalCall::Key(KeyCall::StartNewRing));
+        let reset = Call::StartNewRing;
         world.request(revoked, reset).unwrap();
         discover(&mut world);
         for at in [other, revoked] {

@@ -7,9 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, LeaveMode};
-use roundel_base::internal::InternalCall;
 use roundel_base::remark::Remark;
 use roundel_base::rng::{Rng, RngExt};
 use roundel_security::key::ClusterKey;
@@ -143,7 +141,7 @@ impl House {
         self.world.run_for(SECOND * 8);
         match way {
             Apart::Confirmed => self.request(at, Call::Confirm { seen: None }),
-            Apart::Left => self.request(at, Call::Check(InternalCall::Resume)),
+            Apart::Left => self.request(at, Call::Resume),
             Apart::Revoked => self.request(0, Call::Rotate { without: Some(id) }),
             Apart::Removed | Apart::RemovedMutually => self.request(0, Call::Forget { id }),
             _ => {}
@@ -172,7 +170,7 @@ impl House {
                 self.world.announce(at);
                 self.world.run_for(SECOND * 10);
                 if self.rng.random() {
-                    self.request(at, Call::Check(InternalCall::Key(KeyCall::StartNewRing)));
+                    self.request(at, Call::StartNewRing);
                     self.world.run_for(SECOND * 15);
                 }
                 self.request(at, Call::AskIn);
@@ -359,7 +357,7 @@ fn describe(world: &mut World, boards: &[usize]) -> String {
         text += &format!(
             "{at}: {} in {ring:?} with {members:?}\n  {:?}\n  {items:?}\n  aside: {:?}\n",
             it.id.short(),
-            it.health.troubles,
+            it.health.problems,
             storage.aside.keys(),
         );
     }
@@ -438,7 +436,7 @@ fn heavier_ring_keeps_its_strong_values_its_key_and_its_names() {
             [renamed(world, 0), renamed(world, 1)],
             [expected.clone(), expected]
         );
-        let dismiss = Call::Check(InternalCall::DismissRemarks);
+        let dismiss = Call::DismissRemarks;
         world.request(0, dismiss).unwrap();
         world.run_for(SECOND);
         assert!(renamed(world, 1).is_empty());

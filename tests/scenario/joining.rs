@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 
 use roundel_base::activity::Activity;
 use roundel_base::call::{Call, LeaveMode, Reply};
+use roundel_base::health::{Data, Problem};
 use roundel_base::id::Id;
-use roundel_base::internal::InternalCall;
-use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
 use roundel_base::object::history::Settings;
 
 use crate::contents::read_files;
@@ -85,7 +84,7 @@ fn boards_that_were_tried_alone_join_with_their_keys_and_files() {
         let kid = current_kid(&world, 0);
         reboot(&mut world, &[2]);
         assert!(is_one_ring(&mut world, &all(3)));
-        assert_eq!(world.overview(2).health.troubles, []);
+        assert_eq!(world.overview(2).health.problems, []);
         for index in 0..3 {
             assert_eq!(world.get(2, &format!("key{index}")).unwrap(), "\"1\"");
             assert_eq!(world.get(2, &format!("strong/{index}")).unwrap(), "\"1\"");
@@ -163,7 +162,7 @@ fn ring_whose_pairing_had_ended_before_an_update_admits_no_board_by_itself() {
         reboot(&mut world, boards);
         assert!(is_one_ring(&mut world, &[0, 1]));
         assert_eq!(waiting(&mut world, 1), [world.nodes[2].id]);
-        assert_eq!(world.counter(2, COUNTER_AWAITS_ADMISSION), 1);
+        assert!(world.overview(2).admission.is_asking);
     }
 }
 
@@ -171,8 +170,8 @@ fn ring_whose_pairing_had_ended_before_an_update_admits_no_board_by_itself() {
 fn rebooted_pair_is_reported_on_both_sides_and_accepted_in_one_step() {
     let mut world = ring_and_new_pair();
     for index in 0..2 {
-        assert_eq!(world.counter(index, COUNTER_BOARDS_WAITING), 2);
-        assert_eq!(world.counter(index + 2, COUNTER_AWAITS_ADMISSION), 1);
+        assert_eq!(world.overview(index).admission.waiting_count, 2);
+        assert!(world.overview(index + 2).admission.is_asking);
     }
     for id in waiting(&mut world, 0) {
         world.request(0, Call::Accept { id }).unwrap();
@@ -181,8 +180,8 @@ fn rebooted_pair_is_reported_on_both_sides_and_accepted_in_one_step() {
     world.run_for(SECOND);
     assert_eq!(world.get(1, "brought").unwrap(), "\"1\"");
     for index in 0..4 {
-        assert_eq!(world.counter(index, COUNTER_BOARDS_WAITING), 0);
-        assert_eq!(world.counter(index, COUNTER_AWAITS_ADMISSION), 0);
+        assert_eq!(world.overview(index).admission.waiting_count, 0);
+        assert!(!world.overview(index).admission.is_asking);
     }
 }
 
@@ -194,7 +193,7 @@ fn board_whose_peer_was_accepted_waits_and_is_not_locked_out() {
     run_searches(&mut world, 2);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
     assert_ne!(world.board(3).activity(), Activity::Out);
-    assert_eq!(world.counter(3, COUNTER_LEFT_BEHIND), 1);
+    assert!(world.overview(3).admission.is_left_behind);
     assert_eq!(waiting(&mut world, 2), [world.nodes[3].id]);
 }
 
@@ -202,11 +201,11 @@ fn board_whose_peer_was_accepted_waits_and_is_not_locked_out() {
 fn reports_end_when_the_other_side_is_unplugged() {
     let mut world = ring_and_new_pair();
     run_searches(&mut world, 5);
-    assert_eq!(world.counter(0, COUNTER_BOARDS_WAITING), 2);
+    assert_eq!(world.overview(0).admission.waiting_count, 2);
     world.partition(&[&[0, 1], &[2, 3]]);
     run_searches(&mut world, 3);
-    assert_eq!(world.counter(0, COUNTER_BOARDS_WAITING), 0);
-    assert_eq!(world.counter(2, COUNTER_AWAITS_ADMISSION), 0);
+    assert_eq!(world.overview(0).admission.waiting_count, 0);
+    assert!(!world.overview(2).admission.is_asking);
 }
 
 /// Which ring survives the pairing depends on ids that are random in each round.
@@ -271,10 +270,11 @@ fn board_that_resumes_with_outdated_strong_keys_reports_them() {
     world.partition(&[&[0], &[1]]);
     world.start(1);
     world.run_for(SECOND);
-    world.request(1, Call::Check(InternalCall::Resume)).unwrap();
+    world.request(1, Call::Resume).unwrap();
     world.run_for(SECOND * 10);
     world.heal();
     run_searches(&mut world, 2);
-    let troubles = format!("{:?}", world.overview(0).health.troubles);
-    assert!(troubles.contains("Restored(1)"), "{troubles}");
+    let problems = world.overview(0).health.problems;
+    let is_restored = |it: &_| matches!(it, Problem::Data(Data::Restored(_, 1)));
+    assert!(problems.iter().any(is_restored), "{problems:?}");
 }

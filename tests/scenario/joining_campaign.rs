@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
 use std::time::Duration;
 
-use roundel_base::call::{Call, Consistency, Event, HealthProblem};
+use roundel_base::call::{Call, Consistency, Event};
+use roundel_base::health::{Membership, Problem, Release};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
@@ -249,10 +250,11 @@ impl Home {
         let waits = |it: &_| {
             matches!(
                 it,
-                HealthProblem::AwaitsRing { .. } | HealthProblem::InDoubt
+                Problem::Membership(Membership::AwaitsRing(..) | Membership::AwaitsRingEmpty)
+                    | Problem::Membership(Membership::Quarantined)
             )
         };
-        let reports = |at: &usize| self.world.overview(*at).health.troubles.iter().any(waits);
+        let reports = |at: &usize| self.world.overview(*at).health.problems.iter().any(waits);
         boards.into_iter().flatten().filter(reports).collect()
     }
 
@@ -270,8 +272,8 @@ impl Home {
             let is_removed = |world: &mut World, at: usize| {
                 let (overview, id) = (world.overview(at), world.nodes[at].id);
                 let is_listed = overview.members.iter().any(|it| it.id == id);
-                let is_apart = |it: &_| matches!(it, HealthProblem::ApartFromFiles(_));
-                let is_out = !is_listed || overview.health.troubles.iter().any(is_apart);
+                let is_apart = |it: &_| matches!(it, Problem::Release(Release::CannotMerge(_)));
+                let is_out = !is_listed || overview.health.problems.iter().any(is_apart);
                 key.is_none() && rings.len() > 1 && overview.cluster.is_some() && is_out
             };
             boards.retain(|at| !outdated.contains(at) && !is_removed(&mut self.world, *at));
@@ -319,7 +321,7 @@ impl Home {
                     .iter()
                     .map(|it| (it.id.short(), it.standing, it.alive)),
             );
-            let (ring, problems) = (it.cluster.map(|it| it.id), it.health.troubles);
+            let (ring, problems) = (it.cluster.map(|it| it.id), it.health.problems);
             text += &format!(
                 "{at}: {} of {ids:?} in {ring:?} with {members:?}\n  {problems:?}\n  {:?}\n",
                 it.id.short(),

@@ -12,9 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
 use std::time::Duration;
 
-use roundel_base::activity::{Activity, KeyCall};
+use roundel_base::activity::Activity;
 use roundel_base::call::Call;
-use roundel_base::internal::InternalCall;
 use roundel_base::pair::META_LOCKED_OUT;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_proto::keyring::StoredKeyring;
@@ -57,7 +56,7 @@ impl Home {
             node.incarnation = rng.random_range(0..1 << 32);
             node.store_delay = Duration::from_millis(rng.random_range(1..30));
         }
-        world.nodes[rng.random_range(0..count)].lacks_reports = seed / 2 % 4 == 3;
+        world.nodes[rng.random_range(0..count)].is_on_trial = seed / 2 % 4 == 3;
         world.start_all();
         world.converge(&Vec::from_iter(0..count), SECOND * 30);
         world.run_for(SECOND);
@@ -119,7 +118,7 @@ impl Home {
         let id = self.world.nodes[other].id;
         let done = match self.rng.random_range(0..16) {
             0..2 => return self.send(at, Call::Rotate { without: None }),
-            2 => return self.send(at, Call::Check(InternalCall::Key(KeyCall::RotateNow))),
+            2 => return self.send(at, Call::RotateNow),
             3..5 if at != STOLEN => {
                 self.was_revoked = true;
                 let without = Some(self.world.nodes[STOLEN].id);
@@ -127,7 +126,7 @@ impl Home {
             }
             3..7 => return self.send(at, Call::Forget { id }),
             7 => return self.send(at, Call::Accept { id }),
-            8 => return self.send(at, Call::Check(InternalCall::CarryOn)),
+            8 => return self.send(at, Call::CarryOn),
             9 => {
                 let new = ClusterKey::new(0, self.rng.random());
                 let is_copied = at != STOLEN && self.knows_revocation(other);
@@ -255,7 +254,7 @@ impl Home {
                 "{at} uses a stolen key"
             );
             let is_believed = members.len() <= 1 || members.iter().any(|it| it.id == nodes[at].id);
-            if is_believed && !nodes[at].lacks_reports && !nodes[STOLEN].lacks_reports {
+            if is_believed {
                 assert_eq!(self.world.board(STOLEN).activity(), Activity::Out);
                 assert!(self.world.put(STOLEN, "key", "value").is_err());
             }

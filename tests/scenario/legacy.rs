@@ -1,6 +1,7 @@
 //! Values that were stored under `strong/` before strong keys existed.
 
-use roundel_base::call::{Call, CallError, HealthProblem, PageRequest, Reply};
+use roundel_base::call::{Call, CallError, PageRequest, Reply};
+use roundel_base::health::{Problem, Strong};
 
 use super::strong::{key, put_new, text};
 use super::{SECOND, all, formed, problems};
@@ -77,10 +78,7 @@ fn legacy_values_over_the_limit_stay_readable_and_are_reported() {
         }
         assert_eq!(scan(&mut world, board, "strong/"), names);
     }
-    let problem = HealthProblem::StrongKeysOrdinary {
-        names: names[16..].to_vec(),
-        count: 2,
-    };
+    let problem = Strong::NotConverted(names[16..].to_vec(), 2).into();
     assert!(problems(&mut world, 0).contains(&problem));
     // The key counts as existing for a conditional put.
     assert_eq!(put_new(&mut world, 1, "strong/27", "new"), Ok(false));
@@ -94,6 +92,6 @@ fn legacy_values_over_the_limit_stay_readable_and_are_reported() {
     assert_eq!(world.get(2, "strong/26").as_deref(), Ok("\"new\""));
     assert_eq!(world.get(0, "strong/27"), Err(CallError::NotFound));
     assert_eq!(scan(&mut world, 1, "strong/"), names[1..17]);
-    let is_reported = |it: &HealthProblem| matches!(it, HealthProblem::StrongKeysOrdinary { .. });
+    let is_reported = |it: &Problem| matches!(it, Problem::Strong(Strong::NotConverted(..)));
     assert!(!problems(&mut world, 0).iter().any(is_reported));
 }

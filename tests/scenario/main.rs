@@ -62,7 +62,8 @@ mod version;
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, HealthProblem};
+use roundel_base::call::Call;
+use roundel_base::health::{Data, Outage, Problem};
 use roundel_base::limit;
 
 use crate::driver::World;
@@ -104,25 +105,21 @@ fn admit_outsider(world: &mut World) {
 }
 
 /// What a board finds wrong with itself and its ring.
-fn problems(world: &mut World, at: usize) -> Vec<HealthProblem> {
-    world.overview(at).health.troubles
+fn problems(world: &mut World, at: usize) -> Vec<Problem> {
+    world.overview(at).health.problems
 }
 
 /// Whether a removal is reported with `present` of `total` storage members online, where `needed`
 /// must agree.
-fn is_removal_blocked(
-    problems: &[HealthProblem],
-    present: usize,
-    total: usize,
-    needed: usize,
-) -> bool {
-    let holds = |it: &HealthProblem| match it {
-        HealthProblem::Absent {
-            giving_up: Some(it),
-            holders,
-            ..
-        } => (it.present, *holders, it.needed) == (present, total, needed),
+fn is_removal_blocked(problems: &[Problem], present: usize, total: usize, needed: usize) -> bool {
+    let holds = |it: &Problem| match it {
+        Problem::Outage(Outage::Offline(it)) => it.votes == Some([present, total, needed]),
         _ => false,
     };
     problems.iter().any(holds)
+}
+
+fn reports_lost_records(world: &mut World, at: usize) -> bool {
+    let is_loss = |it: &Problem| matches!(it, Problem::Data(Data::Lost { .. }));
+    problems(world, at).iter().any(is_loss)
 }

@@ -1,15 +1,13 @@
-//! Other rings of the same name, and boards of an earlier release that bring data.
+//! Other rings of the same name.
 
-use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, Reply};
 use roundel_base::hint::{Hint, HintKind};
 use roundel_base::id::Id;
-use roundel_base::internal::{InternalCall, InternalReply};
-use roundel_base::outsider::{MergeStep, Outsiders};
+use roundel_base::outsider::MergeStep;
 
 use crate::driver::World;
 use crate::joining::{run_searches, waiting};
-use crate::{SECOND, all, file};
+use crate::{SECOND, all};
 
 pub fn confirm(world: &mut World, at: usize) {
     let call = Call::Confirm { seen: None };
@@ -22,17 +20,12 @@ pub fn accept(world: &mut World, at: usize, board: usize) {
     run_searches(world, 2);
 }
 
-fn outsiders(world: &mut World, at: usize) -> Outsiders {
-    match world.request(at, Call::Check(InternalCall::Key(KeyCall::Outsiders))) {
-        Ok(Reply::Check(InternalReply::Outsiders(outsiders))) => outsiders,
-        other => panic!("{other:?}"),
-    }
-}
-
 /// Returns the board that is named for each other ring, and the step.
 pub fn other_rings(world: &mut World, at: usize) -> Vec<(usize, MergeStep)> {
-    let rings = outsiders(world, at).rings;
-    assert_eq!(world.counter(at, "other_rings"), rings.len() as u64);
+    let Ok(Reply::OtherRings(rings)) = world.request(at, Call::OtherRings) else {
+        panic!("no list of rings");
+    };
+    assert_eq!(world.overview(at).admission.other_ring_count, rings.len());
     let index = |id| world.nodes.iter().position(|it| it.id == id).unwrap();
     Vec::from_iter(rings.iter().map(|it| (index(it.board), it.step)))
 }
@@ -155,124 +148,4 @@ fn repeated_forged_hints_cause_few_links_and_no_report() {
     }
     assert!((1..=6 * 8).contains(&(world.opened - opened)));
     assert_eq!(other_rings(&mut world, 0), []);
-}
-
-/// Boards 0 and 1 as a ring with a file, and board 2 apart. With `has_key_file` all have one key.
-fn ring_and_older_board(has_key_file: bool) -> World {
-    let mut world = World::new(3);
-    world.key = world.key.take().filter(|_| has_key_file);
-    world.nodes[2].lacks_reports = true;
-    world.use_format_3(&[0, 1]);
-    apart(&mut world, 2);
-    file::put(&mut world, 0, "a", (1, 100)).unwrap();
-    world
-}
-
-#[test]
-fn older_board_with_data_waits_to_be_accepted_and_a_blank_one_does_not() {
-    for (has_key_file, has_data) in [(false, true), (true, true), (false, false), (true, false)] {
-        let mut world = ring_and_older_board(has_key_file);
-        let id = world.nodes[2].id;
-        if has_data {
-            drop(world.put(2, "brought", "1").unwrap());
-        }
-        meet(&mut world);
-        if has_data {
-            for at in 0..2 {
-                assert_eq!(waiting(&mut world, at), [id]);
-                assert_eq!(outsiders(&mut world, at).older, [id]);
-            }
-            assert!(world.is_converged(&[0, 1]));
-            assert!(world.get(0, "brought").is_err());
-            accept(&mut world, 1, 2);
-            assert_eq!(world.get(0, "brought").unwrap(), "\"1\"");
-        }
-        assert!(world.is_converged(&all(3)));
-        // A member is never held up.
-        (0..3).for_each(|at| world.kill(at));
-        world.start_all();
-        world.converge(&all(3), SECOND * 10);
-        assert_eq!(outsiders(&mut world, 0), Outsiders::default());
-    }
-}
-
-#[test]
-fn only_an_older_board_with_data_is_marked_among_the_waiting_ones() {
-    let mut world = World::new(4);
-    world.key = None;
-    world.partition(&[&[0], &[1], &[2], &[3]]);
-    for (at, node) in (1..).zip(&mut world.nodes[1..4]) {
-        (node.pairs, node.lacks_reports) = (false, at < 3);
-    }
-    world.start_all();
-    world.run_for(SECOND * 4);
-    confirm(&mut world, 0);
-    for at in [1, 3] {
-        drop(world.put(at, "key", "1").unwrap());
-    }
-    meet(&mut world);
-    assert_eq!(waiting(&mut world, 0).len(), 3);
-    assert_eq!(outsiders(&mut world, 0).older, [world.nodes[1].id]);
-}
-
-#[test]
-fn new_board_joins_an_older_ring_if_it_is_blank_or_was_accepted_there() {
-    for (has_key_file, is_accepted) in [(false, false), (true, false), (false, true)] {
-        let mut world = World::new(3);
-        world.key = world.key.take().filter(|_| has_key_file);
-        (0..2).for_each(|at| world.nodes[at].lacks_reports = true);
-        world.use_format_3(&[0, 1]);
-        apart(&mut world, 2);
-        file::put(&mut world, 0, "a", (1, 100)).unwrap();
-        if is_accepted {
-            drop(world.put(2, "brought", "1").unwrap());
-            confirm(&mut world, 0);
-            let id = world.nodes[2].id;
-            world.request(0, Call::Accept { id }).unwrap();
-        }
-        world.heal();
-        (0..3).for_each(|at| world.announce(at));
-        world.converge(&all(3), SECOND * 10);
-        assert_eq!(waiting(&mut world, 2), []);
-    }
-}
-
-/// The new board yields whatever the ring ids are, because only it can follow the rules.
-#[test]
-fn unconfirmed_board_with_data_only_adds_to_an_older_ring() {
-    for (seed, size) in (0..12).map(|it| (it, 1 + it as usize % 2)) {
-        let (mut world, _) = crate::joining_campaign::seeded_world(seed);
-        world.key = None;
-        (0..size).for_each(|at| world.nodes[at].lacks_reports = true);
-        let (old, boards) = (all(size), all(size + 1));
-        world.partition(&[&old, &[size]]);
-        boards.iter().for_each(|at| world.start(*at));
-        world.converge(&old, SECOND * 20);
-        world.run_for(SECOND * 4);
-        for (at, value) in [(0, "home"), (size, "trial")] {
-            for key in ["key", "strong/a"] {
-                drop(world.put(at, key, value).unwrap());
-            }
-        }
-        world.remove(size, "key").unwrap();
-        drop(world.put(size, "brought", "1").unwrap());
-        world.heal();
-        for _ in 0..3 {
-            boards.iter().for_each(|at| world.announce(*at));
-            world.run_for(SECOND * 10);
-            for id in waiting(&mut world, size) {
-                assert_eq!(size, 1, "a ring of several boards does not wait for one");
-                world.request(size, Call::Accept { id }).unwrap();
-            }
-        }
-        assert!(world.is_converged(&boards), "{seed}");
-        // A board that is accepted offers its strong keys like any newcomer.
-        let strong = (size > 1).then_some(("strong/a", "home"));
-        for (key, value) in [("key", "home"), ("brought", "1")]
-            .into_iter()
-            .chain(strong)
-        {
-            assert_eq!(world.get(0, key), Ok(format!("{value:?}")), "{seed} {key}");
-        }
-    }
 }

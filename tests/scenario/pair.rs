@@ -5,10 +5,19 @@ use crate::{SECOND, problems};
 
 /// Whether the first board reports that its writes have only one replica.
 fn has_one_replica(world: &mut World) -> bool {
-    let is_alone = |it: &HealthProblem| matches!(it, HealthProblem::Absent { alone: true, .. });
+    let is_alone = |it: &Problem| {
+        matches!(
+            it,
+            Problem::Outage(Outage::Offline(Offline {
+                leaves_one: true,
+                ..
+            }))
+        )
+    };
     problems(world, 0).iter().any(is_alone)
 }
-use roundel_base::call::{CallError, Event, HealthProblem, Reply};
+use roundel_base::call::{CallError, Event, Reply};
+use roundel_base::health::{Offline, Outage, Problem};
 
 fn formed() -> World {
     let mut world = World::new(2);

@@ -2,13 +2,10 @@
 
 use crate::SECOND;
 use crate::driver::{Captured, World};
-use roundel_base::call::{Call, HealthProblem, Reply};
+use roundel_base::call::{Call, Reply};
 
-fn formed(count: usize, older: Option<usize>) -> World {
+fn formed(count: usize) -> World {
     let mut world = World::new(count);
-    if let Some(older) = older {
-        world.nodes[older].is_outdated = true;
-    }
     world.start_all();
     world.converge(&(0..count).collect::<Vec<_>>(), SECOND * 30);
     world
@@ -44,14 +41,13 @@ fn is_readable_on_the_wire(world: &mut World) -> bool {
 }
 
 #[test]
-fn values_cross_the_wire_in_clear_text_only_to_older_boards() {
-    assert!(!is_readable_on_the_wire(&mut formed(3, None)));
-    assert!(is_readable_on_the_wire(&mut formed(3, Some(2))));
+fn values_never_cross_the_wire_in_clear_text() {
+    assert!(!is_readable_on_the_wire(&mut formed(3)));
 }
 
 #[test]
 fn setting_is_stored_on_every_online_board_before_the_reply() {
-    let mut world = formed(4, None);
+    let mut world = formed(4);
     world.kill(3);
     world.run_for(SECOND * 30);
     assert_eq!(set_private(&mut world, 1, true), 1);
@@ -86,43 +82,6 @@ fn a_new_board_is_private_before_it_is_a_member() {
         assert!(!is_member || world.board(1).keys().is_private());
     }
     assert_eq!(world.overview(1).members.len(), 2);
-}
-
-#[test]
-fn an_older_member_prevents_a_private_ring_even_while_it_is_offline() {
-    let mut world = formed(3, Some(2));
-    world.kill(2);
-    world.kill(0);
-    world.start(0);
-    world.run_for(SECOND * 30);
-    let refused = world.request(0, Call::SetPrivate(true)).unwrap_err();
-    assert!(refused.to_string().contains("board2"), "{refused}");
-    world.nodes[2].is_outdated = false;
-    world.start(2);
-    world.converge(&[0, 1, 2], SECOND * 30);
-    world.run_for(SECOND * 5);
-    assert_eq!(set_private(&mut world, 0, true), 0);
-}
-
-#[test]
-fn a_private_ring_refuses_and_names_a_member_that_was_rolled_back() {
-    let mut world = formed(3, None);
-    set_private(&mut world, 0, true);
-    world.kill(2);
-    world.nodes[2].is_outdated = true;
-    // Older software does not know the setting.
-    world.nodes[2].storage.keyring.as_mut().unwrap().privacy = Default::default();
-    world.start(2);
-    world.run_for(SECOND * 30);
-    assert!(!is_readable_on_the_wire(&mut world));
-    let named = HealthProblem::Unencrypted("board2".parse().unwrap());
-    assert!(world.overview(0).health.troubles.contains(&named));
-    world.kill(2);
-    world.nodes[2].is_outdated = false;
-    world.start(2);
-    world.converge(&[0, 1, 2], SECOND * 30);
-    assert_eq!(private(&world, 3), [true; 3]);
-    assert!(!world.overview(0).health.troubles.contains(&named));
 }
 
 #[test]

@@ -2,8 +2,8 @@
 //! and an admitted board does not bring its own.
 
 use crate::driver::World;
-use crate::{SECOND, admit_outsider, all, formed, pair_and_outsider, problems};
-use roundel_base::call::{Call, CallError, HealthProblem, Reply};
+use crate::{SECOND, admit_outsider, all, formed, pair_and_outsider};
+use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::member::RingMode;
 use roundel_base::program::{Author, Authority, Definition, Kind, Namespace, Slot};
 use roundel_wire::peer::Message;
@@ -146,45 +146,6 @@ fn definition_that_cannot_be_stored_is_refused_and_not_replicated() {
 }
 
 #[test]
-fn definitions_are_refused_while_a_board_runs_an_older_release() {
-    let mut world = formed(3);
-    world.old_release.insert(2);
-    let refused = define(&mut world, 0, "wake", Some("1"));
-    let text = refused.unwrap_err().to_string();
-    assert!(
-        text.contains("board2") && text.contains("update it"),
-        "{text}"
-    );
-    assert_eq!(world.nodes[0].program.older, [world.nodes[2].id]);
-    world.old_release.clear();
-    define(&mut world, 0, "wake", Some("1")).unwrap();
-    world.run_for(SECOND);
-    assert!(all_have(&world, &all(3), &[("wake", "1")]));
-    assert!(world.nodes[0].program.older.is_empty());
-}
-
-#[test]
-fn downgraded_board_is_reported_while_a_program_exists() {
-    let mut world = formed(3);
-    assert_eq!(problems(&mut world, 0), []);
-    define(&mut world, 0, "wake", Some("1")).unwrap();
-    world.run_for(SECOND);
-    assert_eq!(problems(&mut world, 0), []);
-    world.old_release.insert(2);
-    world.kill(2);
-    world.start(2);
-    world.run_for(10 * SECOND);
-    let reported = problems(&mut world, 0);
-    let [HealthProblem::ProgramPassedOver(names)] = &reported[..] else {
-        panic!("{reported:?}")
-    };
-    assert!(
-        names.len() == 1 && names[0].starts_with("board2"),
-        "{names:?}"
-    );
-}
-
-#[test]
 fn partial_ring_refuses_definitions() {
     let mut world = World::new(2);
     world.ring_mode = RingMode::Partial;
@@ -211,23 +172,21 @@ fn board_starts_despite_a_damaged_stored_program() {
 }
 
 #[test]
-fn stuck_ring_frees_its_names_once_all_are_updated_and_an_old_store_revives_nothing() {
+fn stuck_ring_frees_its_names_once_all_are_online_and_an_old_store_revives_nothing() {
     let mut world = World::new(3);
-    world.nodes[1].lacks_reports = true;
     (0..3).for_each(|board| world.start(board));
     world.converge(&all(3), SECOND * 10);
     define(&mut world, 0, "kept", Some("1")).unwrap();
     define(&mut world, 0, "0", Some("revoked")).unwrap();
     world.run_for(SECOND);
     let image = world.nodes[2].storage.clone();
+    world.kill(1);
     for (first, text) in (0..11).flat_map(|it| [(it * 93, Some("1")), (it * 93, None)]) {
         let changes = (first..first + 93).map(|it| change(&world, &format!("{it}"), text));
         let call = Call::Define(changes.collect());
         world.request(0, call).unwrap();
     }
-    define(&mut world, 0, "new", Some("1")).expect_err("an older board needs the tombstones");
-    world.kill(1);
-    world.nodes[1].lacks_reports = false;
+    define(&mut world, 0, "new", Some("1")).expect_err("an offline board needs the tombstones");
     world.start(1);
     world.run_for(SECOND * 30);
     assert!(world.nodes.iter().all(|it| it.program.entries.len() < 200));

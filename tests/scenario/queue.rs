@@ -199,25 +199,6 @@ fn a_change_of_leader_loses_no_waiter() {
 }
 
 #[test]
-fn waiters_are_served_after_a_downgrade_to_a_release_without_queues() {
-    for outdated in 0..3 {
-        let (mut world, lease) = ring_with_held_lock();
-        let others = [(outdated + 1) % 3, (outdated + 2) % 3];
-        let mut waiters = line_up(&mut world, &others);
-        world.kill(outdated);
-        world.nodes[outdated].is_outdated = true;
-        world.start(outdated);
-        world.converge(&all(3), SECOND * 10);
-        waiters.push(wait(&mut world, 2, outdated, WAIT));
-        world.run_for(SECOND * 8);
-        release(&mut world, others[0], lease);
-        let mut served = drain(&mut world, waiters, SECOND);
-        served.sort_unstable();
-        assert_eq!(served, [0, 1, 2]);
-    }
-}
-
-#[test]
 fn a_full_queue_refuses_more_waiters() {
     let (mut world, _) = ring_with_held_lock();
     let calls = (0..1_030).map(|client| wait(&mut world, client, client % 3, WAIT).call);

@@ -1,6 +1,7 @@
 //! The raise to the store format and protocol for files, beside boards that cannot follow.
 
-use roundel_base::call::{CallError, HealthProblem, Rejection, Unavailability};
+use roundel_base::call::{CallError, Rejection, Unavailability};
+use roundel_base::health::{Problem, Release};
 use roundel_base::member::RingMode;
 use roundel_base::store::META_RAISED;
 use roundel_proto::object::ObjectError;
@@ -53,9 +54,9 @@ fn reading_raises_nothing_and_the_first_bucket_raises_every_board() {
 }
 
 #[test]
-fn raise_waits_for_an_offline_board_and_for_an_update() {
+fn raise_waits_for_an_offline_board_and_for_the_end_of_a_trial() {
     let mut world = World::new(3);
-    world.nodes[2].is_outdated = true;
+    world.nodes[2].is_on_trial = true;
     world.start_all();
     world.converge(&all(3), SECOND * 4);
     let older = reason(raise(&mut world, 0));
@@ -73,7 +74,7 @@ fn raise_waits_for_an_offline_board_and_for_an_update() {
     ));
     assert_eq!(raised(&world), [false; 3]);
 
-    world.nodes[2].is_outdated = false;
+    world.nodes[2].is_on_trial = false;
     world.start(2);
     world.converge(&all(3), SECOND * 10);
     raise(&mut world, 0).unwrap();
@@ -84,7 +85,7 @@ fn raise_waits_for_an_offline_board_and_for_an_update() {
 #[test]
 fn board_that_is_not_ready_stays_outside_with_its_data_until_it_is() {
     let mut world = World::new(3);
-    world.nodes[2].is_outdated = true;
+    world.nodes[2].is_on_trial = true;
     world.start(0);
     world.start(1);
     world.converge(&[0, 1], SECOND * 4);
@@ -96,21 +97,20 @@ fn board_that_is_not_ready_stays_outside_with_its_data_until_it_is() {
     world.run_for(SECOND * 5);
     assert!(world.is_converged(&[0, 1]) && world.is_converged(&[2]));
     assert_eq!(raised(&world), [true, true, false]);
-    let is_named = |it: &HealthProblem| matches!(it, HealthProblem::CannotStoreFiles(_));
+    let is_named = |it: &Problem| matches!(it, Problem::Release(Release::WithoutFormat(_)));
     assert!((0..2).any(|at| problems(&mut world, at).iter().any(is_named)));
 
     world.board_mut(2).handle_trial_end();
-    // It still lacks protocol 10, and brings data.
-    crate::outsider::accept(&mut world, 0, 2);
+    world.announce(2);
     world.converge(&all(3), SECOND * 60);
     assert_eq!(get(&mut world, 2, "a"), Ok(1));
     assert_eq!(world.get(0, "own").unwrap(), "\"value\"");
 }
 
 #[test]
-fn ring_with_an_older_board_stays_apart_from_a_raised_one() {
+fn ring_with_a_board_on_trial_stays_apart_from_a_raised_one() {
     let mut world = World::new(3);
-    world.nodes[2].is_outdated = true;
+    world.nodes[2].is_on_trial = true;
     world.partition(&[&[0], &[1, 2]]);
     world.start_all();
     world.converge(&[1, 2], SECOND * 6);
@@ -121,7 +121,7 @@ fn ring_with_an_older_board_stays_apart_from_a_raised_one() {
     world.run_for(SECOND * 20);
     assert!(world.is_converged(&[1, 2]) && world.is_converged(&[0]));
     assert_eq!(raised(&world), [true, false, false]);
-    let is_apart = |it: &HealthProblem| matches!(it, HealthProblem::ApartFromFiles(_));
+    let is_apart = |it: &Problem| matches!(it, Problem::Release(Release::CannotMerge(_)));
     assert!(problems(&mut world, 1).iter().any(is_apart));
 
     world.board_mut(2).handle_trial_end();

@@ -1,6 +1,7 @@
 //! Boards that advertise a wrong address, or cannot be reached at all.
 
-use roundel_base::call::{Call, Consistency, HealthProblem, Reply};
+use roundel_base::call::{Call, Consistency, Reply};
+use roundel_base::health::{Membership, Problem};
 use roundel_base::item::{Key, Value};
 
 use crate::driver::World;
@@ -69,14 +70,16 @@ fn unreachable_board_is_not_admitted_and_reports_why() {
         }
         let (inside, outside) = (problems(&mut world, 0), problems(&mut world, 1));
         let there = world.nodes[1].endpoint;
-        let is_unreached = |it: &HealthProblem| match it {
-            HealthProblem::Unreached { endpoint, .. } => *endpoint == there,
+        let is_unreached = |it: &Problem| match it {
+            Problem::Membership(Membership::Unreached(_, endpoint)) => *endpoint == there,
             _ => false,
         };
         assert!(inside.iter().any(is_unreached), "{case}: {inside:?}");
         let why = "cannot reach this board at 10.0.0.2:38400";
-        let is_refused =
-            |it: &HealthProblem| matches!(it, HealthProblem::NotAdmitted(it) if it.contains(why));
+        let is_refused = |it: &Problem| match it {
+            Problem::Membership(Membership::NotAdmitted(it)) => it.contains(why),
+            _ => false,
+        };
         assert!(outside.iter().any(is_refused), "{case}: {outside:?}");
         world.nodes[1].firewalled = false;
         world.announce(1);

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{
-    Call, CallError, Consistency, Event, HealthProblem, LeaveMode, Reply, Unavailability,
-};
+use roundel_base::call::{Call, CallError, Consistency, Event, LeaveMode, Reply, Unavailability};
+use roundel_base::health::{Problem, Strong};
 use roundel_base::strong::{Election, RecoverySource};
 
 use super::strong::{key, start_put, voters, wait_for_voters};
@@ -132,7 +131,7 @@ fn recovery_reports_and_awaits_an_offline_board_with_possibly_newer_keys() {
             let problems = problems(world, boards[2]);
             problems
                 .iter()
-                .any(|it| matches!(it, HealthProblem::LogsAbsent(_)))
+                .any(|it| matches!(it, Problem::Strong(Strong::LogsOffline(_))))
         };
         assert!(is_reported(&mut world));
         match comes_back {

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use roundel_base::activity::{Activity, KeyCall};
+use roundel_base::activity::Activity;
 use roundel_base::call::Call;
-use roundel_base::internal::InternalCall;
 use roundel_base::pair::{Front, META_FORMER_RING};
 use roundel_base::program::{Author, Authority, Definition, Kind, Namespace, Slot};
 use roundel_base::store::META_PROGRAM;
@@ -14,10 +13,7 @@ use crate::driver::World;
 use crate::exclusion::discover;
 use crate::key::{current_kid, is_one_ring, rotate};
 
-const RESETS: [Call; 2] = [
-    Call::Check(InternalCall::Key(KeyCall::StartNewRing)),
-    Call::AskIn,
-];
+const RESETS: [Call; 2] = [Call::StartNewRing, Call::AskIn];
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Returns a ring with an S3 key, whose board 1 is revoked and knows it.

@@ -1,8 +1,8 @@
 //! Rings with unequal disks: a board without room for files, and the blocks that it should hold.
 
-use roundel_base::call::{Call, HealthProblem, LeaveMode, Risk};
-use roundel_base::integrity::{Action, FileReplicas, Finding};
-use roundel_base::internal::InternalCall;
+use roundel_base::call::{Call, LeaveMode, Risk};
+use roundel_base::health::Problem;
+use roundel_base::integrity::{Action, FileReplicas};
 use roundel_base::item::Key;
 use roundel_base::object::key::is_block;
 use roundel_proto::object::ObjectError;
@@ -37,13 +37,13 @@ fn with_small_disk() -> World {
 }
 
 fn full_disks(world: &mut World, at: usize) -> usize {
-    let is_full = |it: &&HealthProblem| {
+    let is_full = |it: &&Problem| {
         matches!(
             it,
-            HealthProblem::Data {
-                finding: Finding::DiskFullForFiles,
+            Problem::Disk(roundel_base::health::Disk::FullForFiles {
+                costs_replicas: true,
                 ..
-            }
+            })
         )
     };
     problems(world, at).iter().filter(is_full).count()
@@ -54,7 +54,7 @@ fn replicas(world: &mut World, at: usize) -> FileReplicas {
 }
 
 fn accept_two(world: &mut World, accepts: bool) {
-    let call = Call::Check(InternalCall::Survey(Action::AcceptTwoReplicas(accepts)));
+    let call = Call::Survey(Action::AcceptTwoReplicas(accepts));
     world.request(0, call).unwrap();
     world.run_for(SECOND);
 }
@@ -157,7 +157,7 @@ fn removing_all_replicas_of_names_is_reported_frees_nothing_and_ends_when_they_r
         }
         world.run_for(SECOND * 2_000);
         assert!(list(world, 0, ("", ""), 100).unwrap().len() < 40);
-        assert!(format!("{:?}", problems(world, 0)).contains("RecordsLost"));
+        assert!(crate::reports_lost_records(world, 0));
         assert_eq!(blocks(world)[0], 40);
         for card in cards {
             world.start(card);
@@ -179,10 +179,11 @@ fn boards_with_all_replicas_of_names_are_not_removed_automatically() {
     let world = &mut shelf.world;
     (4..7).for_each(|card| world.kill(card));
     world.run_for(world.grace_time * 2);
-    let problems = format!("{:?}", problems(world, 0));
+    let members = world.overview(0).members;
+    assert_eq!(members.len(), 7);
     assert!(
-        problems.contains("giving_up: None, holders: 7"),
-        "{problems}"
+        members.iter().all(|it| it.giving_up.is_none()),
+        "{members:?}"
     );
     // With one of them back, the others can go.
     world.start(4);
@@ -262,12 +263,12 @@ fn damaged_block_that_has_overflowed_is_replaced() {
         let storage = &mut shelf.world.nodes[board].storage;
         let blocks = Vec::from_iter(storage.items.keys().filter(|it| is_block(it)).cloned());
         storage.bad_blocks.extend(blocks);
-        let scrub = Call::Check(InternalCall::Survey(Action::Scrub));
+        let scrub = Call::Survey(Action::Scrub);
         shelf.world.request(0, scrub).unwrap();
         shelf.settle();
         assert!(shelf.world.nodes[board].storage.bad_blocks.is_empty());
         assert_eq!(shelf.holders().len(), 12);
-        assert!(shelf.world.counter(board, "disk_wear_finds") >= 11);
+        assert!(shelf.world.overview(board).health.wear_count >= Some(11));
     }
 }
 

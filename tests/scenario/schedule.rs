@@ -123,6 +123,7 @@ fn one_shot_timer_is_removed_from_every_board() {
             again: false,
         },
     );
+    world.run_for(SECOND / 10);
     assert_eq!(world.nodes[2].program.definitions().count(), 1);
     assert_eq!(serve(&mut world, SECOND * 30).len(), 1);
     for at in all(3) {

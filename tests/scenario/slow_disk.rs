@@ -16,7 +16,7 @@ fn first_write_waits_for_disks_that_spin_up() {
             assert!(world.now >= awake_at);
             assert_eq!(get(&mut world, boards - 1, "note"), Ok(round));
         }
-        assert_eq!(world.counter(0, "disk_is_slow"), 0);
+        assert!(!world.overview(0).health.is_disk_slow);
     }
 }
 
@@ -29,6 +29,9 @@ fn only_the_slow_disk_of_two_is_named_and_only_while_it_is_slow() {
         for id in 0..12 {
             put(&mut world, 0, "pack", (id, 9_000)).unwrap();
         }
-        assert_eq!([0, 1].map(|it| world.counter(it, "disk_is_slow")), expected);
+        assert_eq!(
+            [0, 1].map(|it| u64::from(world.overview(it).health.is_disk_slow)),
+            expected
+        );
     }
 }

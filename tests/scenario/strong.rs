@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roundel_base::call::{
-    Call, CallError, CallId, Event, HealthProblem, Reply, StrongCall, StrongReply, VotersView,
+    Call, CallError, CallId, Event, Reply, StrongCall, StrongReply, VotersView,
 };
+use roundel_base::health::{Problem, Strong};
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{Answer, Condition, LeaseBinding, Revision, Step, Transaction};
 use roundel_base::time::Time;
@@ -288,9 +289,9 @@ fn merged_keys_over_the_limit_wait_until_there_is_room() {
     world.converge(&all(4), SECOND * 30);
     world.run_for(SECOND * 60);
     let waiting = |world: &mut World| {
-        let troubles = (0..4).flat_map(|index| world.overview(index).health.troubles);
+        let troubles = (0..4).flat_map(|index| world.overview(index).health.problems);
         let waiting = troubles.filter_map(|it| match it {
-            HealthProblem::StrongKeysWait(count) => Some(count),
+            Problem::Strong(Strong::Waiting(count)) => Some(count),
             _ => None,
         });
         waiting.max()

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, HealthProblem};
+use roundel_base::call::Call;
+use roundel_base::health::{Problem, Release};
 use roundel_base::object::history::{HistoryCall, Settings, VersionId, Versioning};
 use roundel_base::object::{FileCall, key};
 use roundel_base::store::META_HISTORY;
@@ -12,7 +13,6 @@ use roundel_proto::object::history::{
     HistoryError, Purge, Selector, Stopwatch, Tidied, Undo, Undone, View,
 };
 use roundel_proto::object::{ListRequest, ObjectError};
-use roundel_wire::peer::Message;
 
 use crate::driver::World;
 use crate::file::{
@@ -130,16 +130,15 @@ fn keys(world: &mut World, wanted: View) -> Vec<String> {
 }
 
 #[test]
-fn raise_names_a_board_that_is_offline_or_older_and_changes_nothing() {
+fn raise_names_a_board_that_is_offline_or_on_trial_and_changes_nothing() {
     let mut world = World::new(3);
-    world.nodes[2].lacks_reports = true;
+    world.nodes[2].is_on_trial = true;
     world.start_all();
     world.converge(&all(3), SECOND * 4);
     let enabled = run(&mut world, 0, async |it| {
         it.set_versioning(&bucket(), Versioning::Enabled).await
     });
     assert_eq!(enabled, Err(HistoryError::NotRaised.into()));
-    world.sent.clear();
     for at in [0, 2] {
         let error = switch_on(&mut world, at).unwrap_err().to_string();
         assert!(
@@ -147,15 +146,13 @@ fn raise_names_a_board_that_is_offline_or_older_and_changes_nothing() {
             "{error}"
         );
     }
-    // The older release would close the link at a probe.
-    assert_eq!(world.sent.get(&Message::FILE), None);
     world.kill(2);
     world.run_for(SECOND * 10);
     let error = switch_on(&mut world, 0).unwrap_err().to_string();
     assert!(error.contains("offline: board2"), "{error}");
     assert_eq!(raised(&world), [false; 3]);
 
-    world.nodes[2].lacks_reports = false;
+    world.nodes[2].is_on_trial = false;
     world.start(2);
     world.converge(&all(3), SECOND * 10);
     world.run_for(SECOND * 5);
@@ -167,9 +164,9 @@ fn raise_names_a_board_that_is_offline_or_older_and_changes_nothing() {
 }
 
 #[test]
-fn older_board_stays_outside_and_is_named_and_a_new_one_joins() {
+fn board_on_trial_stays_outside_and_is_named_and_a_new_one_joins() {
     let mut world = World::new(3);
-    world.nodes[2].lacks_reports = true;
+    world.nodes[2].is_on_trial = true;
     world.start(0);
     world.converge(&[0], SECOND * 6);
     put(&mut world, 0, "a", (1, SIZE)).unwrap();
@@ -184,7 +181,7 @@ fn older_board_stays_outside_and_is_named_and_a_new_one_joins() {
     world.run_for(SECOND * 5);
     assert!(world.is_converged(&[0, 1]) && world.is_converged(&[2]));
     assert_eq!(raised(&world), [true, true, false]);
-    let is_named = |it: &HealthProblem| matches!(it, HealthProblem::CannotStoreFiles(_));
+    let is_named = |it: &Problem| matches!(it, Problem::Release(Release::WithoutFormat(_)));
     assert!((0..2).any(|at| problems(&mut world, at).iter().any(is_named)));
 }
 

@@ -13,7 +13,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use roundel_base::call::{Call, Reply, StrongCall};
-use roundel_base::internal::InternalCall;
 use roundel_base::item::{Key, Record, Value};
 use roundel_base::object::history::{HistoryCall, LOG};
 use roundel_base::object::{
@@ -232,7 +231,7 @@ fn strike(world: &mut World) {
 fn mutate(mutant: Mutant, mut call: Call) -> Call {
     match (mutant, &mut call) {
         (Mutant::HoldsIgnored, Call::File(FileCall::Hold { last, .. })) => *last = None,
-        (Mutant::ClaimRemovedBlindly, Call::Check(InternalCall::Claims { call, .. })) => {
+        (Mutant::ClaimRemovedBlindly, Call::Claims { call, .. }) => {
             if let StrongCall::Transact(transaction) = &mut **call
                 && matches!(transaction.then[..], [Step::Remove(_)])
             {

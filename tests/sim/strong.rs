@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{
-    Call, CallError, CallId, HealthProblem, Rejection, Reply, Unavailability,
-};
+use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Unavailability};
+use roundel_base::health::{Membership, Problem};
 use roundel_base::item::Key;
 use roundel_base::strong::Election::{Paxos, Raft};
 use roundel_base::time::Time;
@@ -216,10 +215,11 @@ fn wait_out_quarantine(world: &mut World) {
     let until = world.now + QUARANTINE_TIME_MAX;
     world.run_for(Duration::from_secs(1));
     for node in world.up() {
-        while world
-            .overview(node)
-            .is_some_and(|it| it.health.troubles.contains(&HealthProblem::InDoubt))
-        {
+        while world.overview(node).is_some_and(|it| {
+            it.health
+                .problems
+                .contains(&Problem::Membership(Membership::Quarantined))
+        }) {
             assert!(world.now < until, "board {node} stays in doubt");
             world.run_for(Duration::from_secs(1));
         }

@@ -254,8 +254,8 @@ fn link_must_begin_with_a_hello_of_a_known_version() {
             ..hello(8)
         }))
     };
-    assert_eq!(first(of_versions(vec![2])), Err(LinkError::Version));
-    assert_eq!(first(of_versions(vec![1, 2])), Ok(()));
+    assert_eq!(first(of_versions(vec![1, 2])), Err(LinkError::Version));
+    assert_eq!(first(of_versions(vec![1, 2, 3])), Ok(()));
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn outdated_source_only_adds_and_neither_begins_nor_ends_a_hold() {
         assert_eq!(world.pass(), Outcome::Failed);
         let status = world.keepers[0].status();
         assert_eq!((status.whole_at, status.lacking), (whole_at, 0));
-        assert_eq!(status.problem, Some(CopyProblem::outdated_source()));
+        assert_eq!(status.problem, Some(CopyProblem::SourceOutdated));
         assert_eq!(
             ["home.copy", "home.copy.old"].map(|it| count(&world, it)),
             [21, edits * usize::from(was_held)]

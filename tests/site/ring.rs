@@ -413,7 +413,11 @@ impl Ring for Board {
     async fn call(&self, call: Call) -> Result<Reply, CallError> {
         let micros = self.store().rng.random_range(1..4_000);
         self.sleep(Duration::from_micros(micros)).await;
-        self.store().call(call)
+        self.store().call(match call {
+            Call::Claims { call, .. } => Call::Strong(*call),
+            Call::Incomplete => return Ok(Reply::Incomplete(Some(Box::default()))),
+            call => call,
+        })
     }
 
     async fn sleep(&self, duration: Duration) {

@@ -127,7 +127,7 @@ impl FileModel {
             Route::Rpc => {
                 let value = BASE64_STANDARD.encode(bytes);
                 let params = json!({"bucket": BUCKET, "key": key, "value_base64": value});
-                Outcome::of_call(client.try_call("_put_object", params))
+                Outcome::of_call(client.try_call("put_object", params))
             }
         };
         assert_ne!(outcome, Outcome::NotFound, "LOST: the bucket of {key}");
@@ -140,7 +140,7 @@ impl FileModel {
         let params = json!({"bucket": BUCKET, "key": key});
         let outcome = match route {
             Route::Files => Outcome::of_response(client.send_json("DELETE", &path(key), b"")),
-            Route::Rpc => Outcome::of_call(client.try_call("_remove_object", params)),
+            Route::Rpc => Outcome::of_call(client.try_call("remove_object", params)),
         };
         if outcome == Outcome::NotFound {
             self.assert_may_be_missing(key);
@@ -152,7 +152,7 @@ impl FileModel {
     /// Copies a file, and deletes the original if the copy was acknowledged.
     pub fn rename(&mut self, client: Client, route: Route, from: &str, to: &str) -> Outcome {
         let params = json!({"bucket": BUCKET, "key": from, "to": format!("{BUCKET}/{to}")});
-        let outcome = Outcome::of_call(client.try_call("_copy_object", params));
+        let outcome = Outcome::of_call(client.try_call("copy_object", params));
         let mut contents = self.possible(from).clone();
         contents.retain(Option::is_some);
         match outcome {
@@ -223,7 +223,7 @@ impl FileModel {
 /// If the ring keeps refusing.
 pub fn create_bucket(client: Client) {
     wait::until("the bucket is created", READ_TIME_MAX, || {
-        let created = client.call("_set_bucket", json!({"bucket": BUCKET}));
+        let created = client.call("set_bucket", json!({"bucket": BUCKET}));
         created.map_err(|error| error.to_string())
     });
 }

@@ -7,8 +7,7 @@
 //!    only on lower layers.
 //! 2. In the top-level `Cargo.toml`, add the crate to `default-members`, `[dependencies]` and
 //!    `[workspace.dependencies]`. Run `cargo check`, and commit the updated `Cargo.lock`.
-//! 3. In `src/lib.rs`, add it to the table of layers and to the code map. List any names to export
-//!    in `src/export/`.
+//! 3. In `src/lib.rs`, add it to the table of layers and to the code map. Re-export it there.
 //! 4. Give the layer a height in `LAYERS`. If it must not use clocks, sockets or files, add it to
 //!    `PURE` in `tests/tidy/rule.rs`.
 //! 5. Add the crate to the `[dependencies]` of each layer that uses it.
@@ -18,7 +17,7 @@ use crate::lexer;
 use crate::rule::finding;
 
 /// The height of each layer. Layers of equal height may not import each other.
-const LAYERS: [(&str, u32); 20] = [
+const LAYERS: [(&str, u32); 19] = [
     ("base", 0),
     ("wire", 10),
     ("security", 10),
@@ -39,14 +38,16 @@ const LAYERS: [(&str, u32); 20] = [
     ("webdav", 45),
     ("node", 50),
     ("cli", 60),
-    ("export", 70),
 ];
 
 /// The prefix of the crate names of layers.
 const CRATE_PREFIX: &str = "roundel_";
 
 /// For each module of `proto`, the other modules of `proto` that it may import.
-const MACHINES: [(&str, &[&str]); 6] = [
+const MACHINES: [(&str, &[&str]); 9] = [
+    ("program", &["migrate"]),
+    ("roster", &["migrate"]),
+    ("session", &["migrate"]),
     ("ring", &["structure", "roster"]),
     ("placement", &["roster"]),
     ("replication", &["placement", "clock", "bucket"]),

@@ -8,7 +8,6 @@
 mod bucket;
 mod event;
 mod health;
-mod problem;
 mod quorum;
 mod refusal;
 mod ring;
@@ -20,21 +19,23 @@ use bytes::Bytes;
 
 pub use bucket::{Consistency, Coverage, PageRequest, WriteOutcome};
 pub use event::Event;
-pub use health::{EVERY_ITEM, Health, Overview};
-pub use problem::{HealthProblem, Risk};
+pub use health::{EVERY_ITEM, Health, Overview, Risk};
 pub use quorum::{QuorumTimeout, QuorumTimeoutCause};
 pub use refusal::{JoinFailure, Rejection, Unavailability};
 pub use ring::{Finger, LeaveMode, MemberView, NodeRef, NodeState, RemovalProgress, Target};
 pub use strong::{StrongCall, StrongReply, StrongView, VotersView};
 
+use super::activity::ExcludedBoard;
 use super::code::JoinCode;
 use super::endpoint::SocketAddr;
 use super::id::Id;
-use super::internal::{InternalCall, InternalReply};
+use super::integrity::{Action, BoardData, FileReplicas, IncompleteFiles};
 use super::item::{Item, Key, Value};
 use super::keys::{CodeView, Digits, KeyView};
 use super::merge::{MergeError, Mutation};
 use super::object::{FileCall, FileReply};
+use super::outsider::OtherRing;
+use super::pair::PairState;
 use super::program::delay::{Delay, DelayView};
 use super::program::firing::{RunOutcome, ScheduleView};
 use super::program::{Definition, Slot};
@@ -85,8 +86,40 @@ pub enum Call {
     Strong(StrongCall),
     /// A step of a procedure on files. Clients cannot make this call.
     File(FileCall),
-    /// A call that is not exported, such as a check of the data.
-    Check(InternalCall),
+    /// A call on claims or locks of files, which a mandated board may execute by itself. Answered
+    /// like [`Call::Strong`].
+    Claims {
+        /// A transaction or a listing.
+        call: Box<StrongCall>,
+        /// The claim must also exclude a board that is only cut off.
+        is_strict: bool,
+    },
+    /// Sends an action to every storage member. Answered by [`Reply::Boards`].
+    Survey(Action),
+    /// Lists the records that this board has set aside, after this key. Answered by
+    /// [`Reply::Page`].
+    ListAside(Option<Key>),
+    /// Makes a board that waits for its ring continue with its own data. Answered by
+    /// [`Reply::Done`].
+    Resume,
+    /// Audits the files, because a download has found a lost block. Answered by [`Reply::Done`].
+    Audit,
+    /// Asks whether this board may stand in for a ring without a quorum. Answered by
+    /// [`Reply::Survivor`].
+    Survivor,
+    /// Surveys the space for files, and their replicas. Answered by [`Reply::Replicas`].
+    Replicas,
+    /// Requests the availability of the files in a ring of two. Answered by [`Reply::Pair`].
+    Pair,
+    /// Requests the files that lack content. Answered by [`Reply::Incomplete`].
+    Incomplete,
+    /// Gives the waiting board of two the mandate. Answered by [`Reply::Done`].
+    CarryOn,
+    /// Removes all [`Remark`](crate::remark::Remark)s. Answered by [`Reply::Done`].
+    DismissRemarks,
+    /// Probes the router if that is due, for the [`Overview::uplink`] of a report. Answered by
+    /// [`Reply::Done`].
+    TestUplink,
     /// Lists the items stored on this board. Answered by [`Reply::Page`].
     ListItems(PageRequest),
     /// Lists the items of the whole ring in key order. Answered by [`Reply::Page`].
@@ -164,6 +197,23 @@ pub enum Call {
         /// A board that does not receive the new key and is removed from the roster.
         without: Option<Id>,
     },
+    /// Rotates the cluster key, and ends all earlier ones at once. Answered by [`Reply::Keys`].
+    RotateNow,
+    /// Confirms the ring, but only if every member takes the new cluster key. Answered by
+    /// [`Reply::Keys`].
+    ConfirmAll,
+    /// Closes a ring that is not confirmed, because it has an owner's files or password. Answered
+    /// by [`Reply::Keys`].
+    CloseRing,
+    /// Lets a board pair that has waited for a search for files, which has found none. Answered by
+    /// [`Reply::Done`].
+    ResumePairing,
+    /// Makes a board that is out a ring of its own. Answered by [`Reply::Keys`].
+    StartNewRing,
+    /// Lists the boards that take no part in the ring. Answered by [`Reply::Excluded`].
+    Excluded,
+    /// Lists the other rings of this cluster name. Answered by [`Reply::OtherRings`].
+    OtherRings,
     /// Makes the ring private, or public again. Answered by [`Reply::Keys`].
     SetPrivate(bool),
     /// Everything the board knows about itself and its ring. Answered by [`Reply::Overview`].
@@ -291,8 +341,22 @@ pub enum Reply {
     Strong(StrongReply),
     /// The reply to a step of a procedure on files.
     File(FileReply),
-    /// The reply to [`Call::Check`].
-    Check(InternalReply),
+    /// The reply to [`Call::Survey`]: every storage member.
+    Boards(Vec<BoardData>),
+    /// The time up to which this board has every write, in milliseconds since 1970. `None` if its
+    /// store cannot stand in for the ring.
+    Survivor(Option<u64>),
+    /// The reply to [`Call::Replicas`].
+    Replicas(Box<FileReplicas>),
+    /// The reply to [`Call::Pair`].
+    Pair(PairState),
+    /// The reply to [`Call::Incomplete`]. `None` while a board that is left alone has yet to find
+    /// out.
+    Incomplete(Option<Box<IncompleteFiles>>),
+    /// The reply to [`Call::Excluded`].
+    Excluded(Vec<ExcludedBoard>),
+    /// The reply to [`Call::OtherRings`]: one board of each.
+    OtherRings(Vec<OtherRing>),
     /// The reply to a list or a scan. Tombstones are omitted.
     Page {
         /// The items in key order.
@@ -477,7 +541,3 @@ impl CallError {
         }
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{HealthProblem as Trouble, RemovalProgress as GivingUp};

@@ -20,8 +20,6 @@ pub struct QuorumTimeout {
     pub offline: Vec<Id>,
     /// Their names.
     pub offline_names: Vec<String>,
-    /// The names of online boards that run a release without strong keys.
-    pub outdated_names: Vec<String>,
 }
 
 /// The most likely cause of a [`QuorumTimeout`].
@@ -94,14 +92,6 @@ impl fmt::Display for QuorumTimeout {
                 "strong keys have no quorum: {online} of {voters} voters online, {needed} needed. \
                  Offline: {names}; {ADVICE}"
             ),
-        }?;
-        if self.outdated_names.is_empty() {
-            return Ok(());
         }
-        let names = self.outdated_names.join(", ");
-        write!(
-            f,
-            ". Update {names}: the installed release does not support strong keys"
-        )
     }
 }

@@ -185,8 +185,8 @@ pub enum Unavailability {
     OwnerNeedsBoards(Vec<String>),
     /// The ring cannot be raised, because the board of this name is not ready.
     #[error(
-        "the first use of this feature upgrades the storage format, but {0} runs an older release \
-         or is still testing an update; update it, or wait until its update is confirmed"
+        "the first use of this feature upgrades the storage format, but {0} is still testing an \
+         update; wait until its update is confirmed"
     )]
     RaiseNeedsUpdate(String),
     /// This board is not raised, and cannot rule out that other boards have files.
@@ -359,36 +359,17 @@ pub enum Rejection {
          mode full"
     )]
     PrivacyNeedsFullMode,
-    /// The boards of these names cannot encrypt their links.
-    #[error(
-        "a private ring needs encrypted links, and the older software on {} has none; update or \
-         remove these boards first",
-        .0.join(", ")
-    )]
-    PrivacyNeedsUpdate(Vec<String>),
     /// A ring in mode partial has no program.
     #[error(
         "scripts are not available in mode partial, where no board knows all the others; set up a \
          ring in mode full"
     )]
     ProgramNeedsFullMode,
-    /// The board of this name runs a release without programs.
-    #[error(
-        "board {0} runs an older release that does not support scripts; update it or remove it \
-         from the ring, and try again"
-    )]
-    ProgramNeedsUpdate(String),
     /// A ring in mode partial has no strong keys.
     #[error(
         "a ring in mode \"partial\" has no strong keys; set up a ring with ring_mode = \"full\""
     )]
     StrongKeysNeedFullMode,
-    /// A board of the ring runs a release without strong keys.
-    #[error(
-        "a board of this ring runs a release that does not support strong keys; update it \
-         (`roundel nodes` shows the versions)"
-    )]
-    StrongKeysNeedUpdate,
 }
 
 impl From<Unavailability> for CallError {

@@ -6,7 +6,7 @@ pub use crate::strong::operation::StrongCall;
 use crate::strong::request::{Answer, Revision, WatchPage};
 
 use super::Coverage;
-use super::HealthProblem;
+use crate::health::{Board, Problem, Strong};
 
 /// The reply to a [`StrongCall`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,17 +54,17 @@ pub struct VotersView {
 
 impl VotersView {
     /// Returns a problem if offline boards prevent the strong keys from committing.
-    pub fn trouble(&self, name: impl Fn(&Id) -> String) -> Option<HealthProblem> {
-        let names = self.absent.iter().map(name).collect();
-        let trouble = match self.lacks_logs {
-            true => HealthProblem::LogsAbsent(names),
-            false => HealthProblem::VotersAbsent {
-                names,
-                voters: self.voters.len(),
+    pub fn problem(&self, name: impl Fn(&Id) -> Board) -> Option<Problem> {
+        let offline = self.absent.iter().map(name).collect();
+        let problem = match self.lacks_logs {
+            true => Strong::LogsOffline(offline),
+            false => Strong::VotersOffline {
+                offline,
+                voter_count: self.voters.len(),
                 needed: self.needed,
             },
         };
-        (!self.can_decide && !self.absent.is_empty()).then_some(trouble)
+        (!self.can_decide && !self.absent.is_empty()).then(|| problem.into())
     }
 }
 

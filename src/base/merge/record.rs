@@ -118,7 +118,6 @@ pub fn restamped(record: Record, fresh: Stamp, is_future: &dyn Fn(Stamp) -> bool
 
 /// Prepares a merged record for another ring, whose put or remove of the key has the timestamp
 /// `ended`, or 0. Neither that nor a removal in the record's own ring then ends any change.
-#[doc(hidden)]
 pub fn imported(record: Record, ended: Stamp) -> Record {
     let Some(mut state) = Merged::of(&record) else {
         return record;

@@ -12,7 +12,7 @@ use crate::version::Version;
 /// A call on behalf of files. Unless noted, it is answered by `Reply::Done`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileCall {
-    /// Raises the ring to store format 3 and protocol 4, which own keys need. Does nothing if the
+    /// Raises the ring to store format 3, which own keys need. Does nothing if the
     /// ring is raised.
     Raise,
     /// Keeps extents from being freed although no record refers to them. Fails if `last` has
@@ -37,7 +37,6 @@ pub enum FileCall {
     /// Answered by [`FileReply::PeerTime`].
     PeerTime,
     /// A call on behalf of file history.
-    #[doc(hidden)]
     History(HistoryCall),
 }
 
@@ -55,7 +54,6 @@ pub enum FileReply {
     /// The median of the other boards' clocks in milliseconds since 1970, if any is set.
     PeerTime(Option<u64>),
     /// The reply to `HistoryCall::Role`.
-    #[doc(hidden)]
     Role(Role),
 }
 

@@ -25,7 +25,6 @@ pub struct ExtentFilter {
 
 impl ExtentFilter {
     /// The most parts of a filter.
-    #[doc(hidden)]
     pub const PARTS_MAX: u8 = 16;
 
     /// Creates an empty filter of one part. Only filters with the same salt can be merged.
@@ -34,14 +33,12 @@ impl ExtentFilter {
     }
 
     /// Creates an empty filter of 1 to [`ExtentFilter::PARTS_MAX`] parts.
-    #[doc(hidden)]
     pub fn with_parts(salt: u64, parts: u8) -> Self {
         let bits = vec![0; BYTES * usize::from(parts.clamp(1, Self::PARTS_MAX))];
         ExtentFilter { salt, bits }
     }
 
     /// Returns the number of parts that this many extents need.
-    #[doc(hidden)]
     pub fn parts_for(extents: u64) -> u8 {
         extents
             .div_ceil(PART_EXTENTS)
@@ -49,7 +46,6 @@ impl ExtentFilter {
     }
 
     /// Returns the number of parts.
-    #[doc(hidden)]
     pub fn parts(&self) -> u8 {
         (self.bits.len() / BYTES) as u8
     }
@@ -73,7 +69,6 @@ impl ExtentFilter {
     }
 
     /// Returns the bits of a part, if the filter has it.
-    #[doc(hidden)]
     pub fn part(&self, part: u8) -> Option<Bytes> {
         let bits = self.bits.chunks(BYTES).nth(part.into());
         bits.map(Bytes::copy_from_slice)
@@ -86,7 +81,6 @@ impl ExtentFilter {
     }
 
     /// Adds a part of another filter with as many parts. Returns false if it does not fit.
-    #[doc(hidden)]
     #[must_use]
     pub fn merge_part(&mut self, part: u8, bits: &[u8]) -> bool {
         let own = self.bits.chunks_mut(BYTES).nth(part.into());

@@ -45,14 +45,14 @@ pub enum Cause {
         /// The event's sequence number on the board that observed it.
         number: u64,
     },
-    /// The lease of a key ran out. Needs protocol 5.
+    /// The lease of a key ran out.
     Expired {
         /// The expired key.
         key: Key,
         /// The version of the removal.
         version: Version,
     },
-    /// One change of a key, for a trigger that runs every change. Needs protocol 5.
+    /// One change of a key, for a trigger that runs every change.
     Changed {
         /// The changed key.
         key: Key,
@@ -61,7 +61,7 @@ pub enum Cause {
         /// The change of the key.
         change: Change,
     },
-    /// A named delay has run out. Needs protocol 5.
+    /// A named delay has run out.
     Delay {
         /// The version of the delay's last start.
         version: Version,
@@ -176,10 +176,3 @@ pub struct ScheduleView {
     /// The timer follows the time of day, and this board's clock is not set.
     pub lacks_clock: bool,
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{
-    Firing as Occasion, Misfire as Incident, MisfireReason as Mishap, RunOutcome as Ended,
-    ScheduleView as DutyView,
-};

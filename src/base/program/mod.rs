@@ -38,13 +38,11 @@ pub struct Slot {
 
 /// The name of the setting that holds the owner's TLS certificate and its key. It is stored as a
 /// token with a name that no token can have, so every release keeps it secret and replicates it.
-#[doc(hidden)]
 pub const CERTIFICATE: &str = "token//certificate";
 /// The name of the setting that ends all earlier share links. It is stored in the same way.
 pub const SHARE_SALT: &str = "token//shares";
 
 /// The prefix of the settings that mark a bucket as public.
-#[doc(hidden)]
 pub const PUBLIC_BUCKETS: &str = "public/";
 
 /// The kind of a definition.
@@ -146,7 +144,7 @@ pub enum When {
         /// Whether the timer repeats.
         again: bool,
     },
-    /// At a time of day.
+    /// At a time of day, as releases up to 0.2.0 store it. It equals [`When::Weekly`] on all days.
     At {
         /// Minutes after midnight.
         minute: u16,
@@ -164,8 +162,7 @@ pub enum When {
     },
     /// An event with this name in the journal has occurred.
     Event(String),
-    /// At a time of day that [`When::At`] cannot express: on some weekdays only, or in a zone that
-    /// needs protocol 5.
+    /// At a time of day, on some or all weekdays.
     Weekly {
         /// Minutes after midnight.
         minute: u16,
@@ -176,7 +173,7 @@ pub enum When {
         /// Whether the timer repeats on each of these days, or fires only on the next one.
         again: bool,
     },
-    /// Like [`When::Touched`], with options that need protocol 5.
+    /// Like [`When::Touched`], with further options.
     Changed {
         /// The prefix of the keys.
         prefix: String,
@@ -187,7 +184,7 @@ pub enum When {
         /// The trigger also runs when the lease of a key runs out.
         expired: bool,
     },
-    /// A file was written or removed. Needs protocol 5.
+    /// A file was written or removed.
     Object {
         /// The name of the bucket.
         bucket: String,
@@ -282,8 +279,6 @@ pub struct Program {
     pub entries: BTreeMap<Slot, Entry>,
     /// The number of definitions from a later release, which this one skips.
     pub unreadable: usize,
-    /// Boards that run an older release without support for programs.
-    pub older: Vec<Id>,
 }
 
 impl Program {
@@ -300,7 +295,3 @@ impl Program {
         entries.filter_map(|(slot, it)| Some((slot, it.definition.as_ref()?, it.version)))
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{Authority as By, Namespace as Shelf, Schedule as Duty, firing as occasion};

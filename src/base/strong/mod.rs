@@ -144,7 +144,3 @@ pub struct Snapshot {
     /// The voter configuration at that position.
     pub voters: Voters,
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{LogPosition as End, RecoverySource as Salvage};

@@ -48,9 +48,9 @@ pub enum Request {
     /// Records how many quarters of each lease's time to live have elapsed since its last renewal.
     Pass(Vec<(Revision, u8)>),
     /// Marks the raise of the ring in the log. From this entry on, puts keep a key's creation
-    /// revision and count its versions. Protocol 4.
+    /// revision and count its versions.
     Raise,
-    /// A write of etcd's API. It follows [`Request::Raise`]. Protocol 4.
+    /// A write of etcd's API. It follows [`Request::Raise`].
     Etcd(EtcdCall),
 }
 
@@ -195,10 +195,3 @@ pub struct WatchPage {
     /// With `whole`: more keys follow this one.
     pub next: Option<Key>,
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{
-    EpochPosition as LegacyEnd, LeaseBinding as Tie, LeaseInfo as Tenure, MergeChunk as Legacy,
-    MergeConflict as Standing, WatchPage as Seen,
-};

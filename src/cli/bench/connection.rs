@@ -166,7 +166,3 @@ fn broken(address: SocketAddr) -> impl Fn(io::Error) -> RpcError {
         source: source.into(),
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::ConnectOptions as Way;

@@ -161,17 +161,6 @@ fn invalid_data(message: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
-impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
-    pub async fn ask(&mut self, request: HttpRequest<'_>) -> io::Result<HttpResponse<'_>> {
-        self.send(request).await
-    }
-}
-
-#[doc(hidden)]
-pub use self::{HttpRequest as Ask, HttpResponse as Answer};
-
 #[cfg(test)]
 mod tests {
     use super::*;

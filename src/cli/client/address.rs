@@ -11,10 +11,10 @@ use crate::failure::Failure;
 use crate::output::out::{escaped, note};
 use roundel_runtime::discovery::scope;
 
-/// Returns the result of `get_failover`, which is null for an older board or a limited token.
+/// Returns the result of `get_failover`, which is null for a limited token.
 pub(crate) async fn failover(client: &mut Client) -> Value {
     client
-        .call_as("_get_failover", &json!({}))
+        .call_as("get_failover", &json!({}))
         .await
         .unwrap_or_default()
 }

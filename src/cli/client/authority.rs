@@ -39,7 +39,7 @@ impl Authority {
         let host = host.trim_matches(['[', ']']).split('%').next();
         let mut client = client.confidential().await?;
         let params = json!({"host": host});
-        match client.call_as("_get_authority", &params).await {
+        match client.call_as("get_authority", &params).await {
             Err(RpcError::Answer(it)) if it.code == Code::MethodNotFound.number() => Ok(None),
             result => Ok(Some(result?)),
         }

@@ -32,8 +32,6 @@ pub(crate) struct Feed<'a, T> {
     prefix: &'a str,
     /// Whether `prefix` is one complete key.
     is_exact: bool,
-    /// Whether requests set `exact`. An older board refuses that, and is sent only the prefix.
-    sends_exact: bool,
     since: Option<u64>,
     after: Option<String>,
     reported: Reported,
@@ -69,7 +67,6 @@ impl<'a, T: Watched> Feed<'a, T> {
             fleet: Fleet::connect_until(client, None).await?,
             prefix,
             is_exact,
-            sends_exact: is_exact,
             since: None,
             after: None,
             reported: Reported::default(),
@@ -82,18 +79,15 @@ impl<'a, T: Watched> Feed<'a, T> {
         let prefix = self.prefix;
         loop {
             let mut params = json!({"prefix": prefix, "since": self.since, "after": self.after});
-            if self.sends_exact {
+            if self.is_exact {
                 params["exact"] = true.into();
             }
             match self.fleet.poll::<Page<T>>(T::METHOD, params).await {
-                Ok(mut page) => {
+                Ok(page) => {
                     (self.since, self.after) = (Some(page.since), page.next.clone());
-                    page.items.retain(|it| !self.is_exact || it.key() == prefix);
                     return Ok(self.reported.changes(page));
                 }
                 Err(failure) if failure.is_transient() => self.fleet.recover(&failure).await,
-                // Retry without `exact`. If that parameter was not the cause, the error repeats.
-                Err(_) if self.sends_exact => self.sends_exact = false,
                 Err(failure) => return Err(failure),
             }
         }

@@ -326,7 +326,6 @@ impl Fleet {
     ///
     /// # Errors
     /// The last [`RpcError`]. After `Silent` or `Broken` the call may have been executed.
-    #[doc(hidden)]
     pub async fn call<T: DeserializeOwned>(
         &mut self,
         method: &str,
@@ -344,7 +343,6 @@ impl Fleet {
     }
 
     /// Makes the next board of the list the current one.
-    #[doc(hidden)]
     pub fn go_on(&mut self) {
         let current = self.client.address();
         let position = self.addresses.iter().position(|it| *it == current);

@@ -35,6 +35,9 @@ pub(crate) fn is_excluded(node: &serde_json::value::RawValue) -> bool {
 /// The result of `get_node_state`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct NodeState {
+    /// The release that the board runs.
+    #[serde(default)]
+    pub version: String,
     /// The board's name.
     pub name: Option<String>,
     /// The cluster name.
@@ -485,29 +488,6 @@ pub fn short(id: &str) -> String {
 pub fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Box::<RawValue>::deserialize(from).map(Some)
 }
-
-impl NodeRef {
-    roundel_base::renamed! { called => label(&Self) -> String; }
-}
-
-impl RemovalProgress {
-    roundel_base::renamed! { spoken => describe(&Self) -> String; }
-}
-
-impl MediumState {
-    roundel_base::renamed! { spoken => describe(&Self) -> String; }
-}
-
-impl Voters {
-    roundel_base::renamed! { spoken => describe(&Self, nodes: &[Node]) -> String; }
-}
-
-impl Node {
-    roundel_base::renamed! { called => label(&Self) -> String; }
-}
-
-#[doc(hidden)]
-pub use self::{GetResult as Got, RemovalProgress as GivingUp};
 
 #[cfg(test)]
 mod tests {

@@ -163,7 +163,7 @@ impl Entry {
 }
 
 impl Watched for Entry {
-    const METHOD: &str = "_watch_entries";
+    const METHOD: &str = "watch_entries";
 
     fn removal(key: String, since: u64) -> Self {
         Entry {
@@ -196,7 +196,7 @@ pub(super) async fn put(args: &PutArgs, out: &mut Out) -> Result<(), Failure> {
         expect: (args.new || args.expect.is_some()).then_some(args.expect),
         ..Params::default()
     };
-    let result = call(&mut connect(&args.client).await?, "_put_entry", &params).await?;
+    let result = call(&mut connect(&args.client).await?, "put_entry", &params).await?;
     report(&result, &decision(&result), &args.client, out)
 }
 
@@ -209,10 +209,10 @@ pub(super) async fn get(args: &GetArgs, out: &mut Out) -> Result<(), Failure> {
         ..Params::default()
     };
     if args.client.json {
-        let result: Box<RawValue> = call(board, "_get_entry", &params).await?;
+        let result: Box<RawValue> = call(board, "get_entry", &params).await?;
         return Ok(writeln!(out, "{}", one_line(result.get()))?);
     }
-    let entry: Entry = call(board, "_get_entry", &params).await?;
+    let entry: Entry = call(board, "get_entry", &params).await?;
     let (json, base64) = (entry.value.as_deref(), entry.value_base64.as_deref());
     print_value(json, base64, args.raw, "council get", board.address(), out)
 }
@@ -224,7 +224,7 @@ pub(super) async fn remove(args: &RemoveArgs, out: &mut Out) -> Result<(), Failu
         expect: args.expect.map(Some),
         ..Params::default()
     };
-    let result: Value = call(&mut connect(&args.client).await?, "_remove_entry", &params).await?;
+    let result: Value = call(&mut connect(&args.client).await?, "remove_entry", &params).await?;
     let is_removed = result["removed"] == true;
     if is_removed || args.client.json {
         let text = format!("removed {}: {}", args.key, decision(&result));
@@ -247,7 +247,7 @@ pub(super) async fn list(args: &ListArgs, out: &mut Out) -> Result<(), Failure> 
     }
     while count < count_max {
         params["limit"] = (count_max - count).min(limit::PAGE_ITEMS_MAX).into();
-        let page: Page = call(board, "_list_entries", &params).await?;
+        let page: Page = call(board, "list_entries", &params).await?;
         for entry in &page.items {
             entry.print(&args.client, out)?;
         }

@@ -10,7 +10,7 @@ use crate::output::out::{Out, escaped, note};
 use crate::site::report;
 use roundel_base::id::Id;
 
-const MOVE_COUNCIL: &str = "_move_council";
+const MOVE_COUNCIL: &str = "move_council";
 
 /// Arguments of `roundel council found`.
 #[derive(Debug, clap::Args)]
@@ -79,7 +79,7 @@ pub(super) struct LeaveArgs {
 /// Founds a council. Only its id goes to standard output, for scripts.
 pub(super) async fn found(args: &FoundArgs, out: &mut Out) -> Result<(), Failure> {
     let params = args.name.as_ref().map_or(json!({}), |it| json!({"as": it}));
-    let result: Value = call(&mut connect(&args.client).await?, "_found_council", &params).await?;
+    let result: Value = call(&mut connect(&args.client).await?, "found_council", &params).await?;
     let id = result["id"].as_str().unwrap_or_default();
     report(&result, id, &args.client, out)?;
     let name = result["name"].as_str().unwrap_or_default();
@@ -94,7 +94,7 @@ pub(super) async fn found(args: &FoundArgs, out: &mut Out) -> Result<(), Failure
 /// Asks to join a council.
 pub(super) async fn join(args: &JoinArgs, out: &mut Out) -> Result<(), Failure> {
     let params = json!({"site": args.site, "id": args.id});
-    let result = call(&mut connect(&args.client).await?, "_join_council", &params).await?;
+    let result = call(&mut connect(&args.client).await?, "join_council", &params).await?;
     let text = format!("asked to join the council of {}", args.site);
     report(&result, &text, &args.client, out)?;
     let next = format!(
@@ -159,7 +159,7 @@ pub(super) async fn resume(client: &ClientArgs, out: &mut Out) -> Result<(), Fai
 /// Leaves the council.
 pub(super) async fn leave(args: &LeaveArgs, out: &mut Out) -> Result<(), Failure> {
     let params = json!({"force": args.force});
-    let result = call(&mut connect(&args.client).await?, "_leave_council", &params).await?;
+    let result = call(&mut connect(&args.client).await?, "leave_council", &params).await?;
     report(&result, "left the council", &args.client, out)?;
     if args.force {
         let next = "any other members count this site as offline until they run `roundel council \

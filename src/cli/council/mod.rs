@@ -136,10 +136,6 @@ fn failure_of(error: RpcError) -> Failure {
         _ => return error.into(),
     };
     let mut failure = Failure::from(error);
-    if answer.is_unknown_method() {
-        let failure = failure.with_what("this board runs a release without councils");
-        return failure.with_next("update all boards of the ring");
-    }
     if answer.code == Code::BadDestination.number() {
         failure = failure.with_kind(Kind::NotFound);
     }

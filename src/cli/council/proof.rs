@@ -79,7 +79,7 @@ struct Response {
 /// Prints a proof.
 pub(super) async fn prove(args: &ProveArgs, out: &mut Out) -> Result<(), Failure> {
     let board = &mut connect(&args.client).await?;
-    let proof: Box<RawValue> = call(board, "_get_proof", &json!({"key": args.key})).await?;
+    let proof: Box<RawValue> = call(board, "get_proof", &json!({"key": args.key})).await?;
     Ok(writeln!(out, "{}", in_ascii(&one_line(proof.get())))?)
 }
 

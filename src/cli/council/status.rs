@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::output::out::{Out, Paint, counted, escaped, note};
 use crate::site::ago;
 
-const GET_COUNCIL: &str = "_get_council";
+const GET_COUNCIL: &str = "get_council";
 
 /// The result of `get_council`.
 #[derive(Debug, Default, Deserialize)]

@@ -78,7 +78,7 @@ pub(super) async fn fetch(
     Ok((header, has_secrets))
 }
 
-/// Fetches the program with its secrets masked, by a method that boards of every release have.
+/// Fetches the program with its secrets masked.
 async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
     let result = client
         .call_as::<Program, _>("get_program", &json!({}))
@@ -112,7 +112,7 @@ async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
 /// Fetches the program with its secrets, which a remote client only gets over TLS.
 async fn fetch_unmasked(client: &mut Client) -> Result<Exported, RpcError> {
     let mut secure = client.confidential().await?;
-    secure.call_as("_export_program", &json!({})).await
+    secure.call_as("export_program", &json!({})).await
 }
 
 fn name_of(definition: &RawValue) -> String {

@@ -72,7 +72,7 @@ fn header(sources: &[Source]) -> io::Result<Header> {
     {
         all.merge(stored.compare(Vec::new()).0);
     }
-    let program = roundel_service::program::exported_text(&all.program(Vec::new()));
+    let program = roundel_service::program::exported_text(&all.program());
     Ok(Header {
         backup: backup::FORMAT,
         created: String::new(),

@@ -3,10 +3,9 @@
 use serde_json::{Value, json};
 
 use super::session::{Earlier, failure_of};
-use crate::client::rpc::{Client, RpcError};
+use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::output::out::{escaped, note};
-use roundel_wire::jsonrpc::Code;
 
 /// Says that an earlier state may be inexact.
 pub(super) const THINNED: &str = "some file was written so often in that hour that its version of \
@@ -38,7 +37,7 @@ impl EarlierArgs {
 
 /// Returns the milliseconds since 1970 of a time as the user typed it, and prints it after `label`.
 pub(crate) async fn resolve(client: &mut Client, label: &str, text: &str) -> Result<u64, Failure> {
-    let result = call(client, "_get_history", json!({"time": text})).await?;
+    let result = call(client, "get_history", json!({"time": text})).await?;
     let time = &result["time"];
     note(&format!(
         "{label} {}",
@@ -58,12 +57,5 @@ pub(crate) async fn call(
     if let Some(members) = params.as_object_mut() {
         members.retain(|_, value| !value.is_null());
     }
-    client.call_as(method, &params).await.map_err(|error| {
-        let is_older =
-            matches!(&error, RpcError::Answer(it) if it.code == Code::MethodNotFound.number());
-        match is_older {
-            true => failure_of(error).with_what("this board runs a release without history"),
-            false => failure_of(error),
-        }
-    })
+    client.call_as(method, &params).await.map_err(failure_of)
 }

@@ -134,7 +134,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         ));
     }
     let client = &mut target::connect(&args.client).await?;
-    let mut state = call(client, "_get_history", json!({"bucket": bucket})).await?;
+    let mut state = call(client, "get_history", json!({"bucket": bucket})).await?;
     // The owner must not decide on a count that lacks the last hour.
     let is_asked = !args.yes && stdin().is_terminal();
     let drops = args.purge || is_shorter(&state, &args);
@@ -154,7 +154,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let params = json!({"bucket": bucket, "default": args.default, "keep_s": args.keep,
             "warn": warn, "dismiss": args.dismiss, "now": args.now, "as_of": args.as_of,
             "force": args.force.then_some(true), "normal": normal});
-        call(client, "_set_history", params).await?;
+        call(client, "set_history", params).await?;
     }
     if is_change || args.purge {
         state = warning::counted_state(client, bucket.as_deref()).await?;
@@ -225,7 +225,7 @@ async fn purge(client: &mut Client, bucket: &str, args: &Args) -> Result<(), Fai
             warning::by(&last)
         )
     };
-    let step = ("_purge_history", ["versions", "bytes"]);
+    let step = ("purge_history", ["versions", "bytes"]);
     if !args.yes {
         let versions = describe(repeat(client, step, &params, false).await?);
         ask(&format!(

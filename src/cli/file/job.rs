@@ -120,14 +120,14 @@ impl Job {
                 {
                     return Ok(Outcome::Withheld);
                 }
-                let copied = session.call("_copy_object", &params).await;
+                let copied = session.call("copy_object", &params).await;
                 let copied = copied.map_err(suggest_recursion)?;
                 if is_move {
                     remove_original(session, name, copied.get()).await?;
                 }
                 Ok(done(self.size, old.is_some()))
             }
-            Action::Remove => match session.call("_remove_object", &params).await {
+            Action::Remove => match session.call("remove_object", &params).await {
                 Ok(result) => {
                     let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
                     Ok(match result["removed"] == false {

@@ -146,7 +146,7 @@ async fn list_versions(
         let mut params =
             json!({"bucket": location.bucket.as_str(), member: text, "removed": is_removed});
         loop {
-            let page = earlier::call(session.client(), "_list_versions", params.clone()).await?;
+            let page = earlier::call(session.client(), "list_versions", params.clone()).await?;
             session.note_synced(&page);
             for row in page["versions"].as_array().into_iter().flatten() {
                 printer.version(row, is_removed)?;
@@ -182,7 +182,7 @@ async fn has_existed(session: &mut Session, location: &Location) -> Result<bool,
     ] {
         let params = json!({"bucket": location.bucket.as_str(), member: text, "limit": 1});
         if text.is_empty()
-            || earlier::call(session.client(), "_list_versions", params).await?["versions"][0]
+            || earlier::call(session.client(), "list_versions", params).await?["versions"][0]
                 .is_object()
         {
             return Ok(true);
@@ -282,7 +282,7 @@ impl Printer<'_> {
     async fn sum(&mut self, bucket: &str, prefix: &str, object: &mut Value) -> Option<String> {
         let client = self.summing.as_mut()?.client();
         let (mut params, mut bytes) = (json!({"bucket": bucket, "prefix": prefix}), 0_u64);
-        while let Ok(page) = client.call_as::<Value, _>("_sum_objects", &params).await {
+        while let Ok(page) = client.call_as::<Value, _>("sum_objects", &params).await {
             bytes = bytes.saturating_add(page["bytes"].as_u64().unwrap_or(0));
             if page["next"].as_str() <= params["after"].as_str() {
                 object["size"] = bytes.into();

@@ -57,7 +57,7 @@ impl Overwrite {
 /// Returns whether a bucket is known to keep removed and replaced files.
 pub(super) async fn has_trash(session: &mut Session, bucket: &BucketName) -> bool {
     let params = json!({"bucket": bucket.as_str()});
-    let state = call(session.client(), "_get_history", params).await;
+    let state = call(session.client(), "get_history", params).await;
     state.is_ok_and(|state| state["buckets"][0]["keep_s"].as_u64() > Some(0))
 }
 
@@ -65,9 +65,7 @@ pub(super) async fn has_trash(session: &mut Session, bucket: &BucketName) -> boo
 /// an earlier download that nobody has changed. Dates prove nothing: a namesake may be older.
 async fn is_version_of(session: &mut Session, name: &ObjectName, path: &Path) -> Option<bool> {
     let params = json!({"bucket": name.bucket().as_str(), "key": name.key()});
-    let page = call(session.client(), "_list_versions", params)
-        .await
-        .ok()?;
+    let page = call(session.client(), "list_versions", params).await.ok()?;
     let mut local = Source::open(path).await.ok()?;
     let size = local.length()?;
     let has_size = |version: &&Value| version["size"] == size;

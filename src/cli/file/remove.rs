@@ -55,7 +55,7 @@ pub(crate) struct Args {
 }
 
 async fn drop_uploads(session: &mut Session, json: bool, out: &mut Out) -> Result<(), Failure> {
-    let result = session.call("_drop_uploads", &json!({})).await?;
+    let result = session.call("drop_uploads", &json!({})).await?;
     let result: serde_json::Value = serde_json::from_str(result.get()).unwrap_or_default();
     let uploads = counted(result["dropped"].as_u64().unwrap_or(0), "unfinished upload");
     Ok(match json {
@@ -113,7 +113,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     for bucket in &buckets {
         let params = json!({"bucket": bucket});
-        session.call("_remove_bucket", &params).await?;
+        session.call("remove_bucket", &params).await?;
     }
     let Amount { files, bytes } = batch.done;
     let mut summary = format!(

@@ -40,7 +40,7 @@ async fn resolve(
     let params = json!({"bucket": bucket.as_str(), "paths": paths, "trash": trash});
     let deadline = Instant::now() + OUTAGE_NOTICE_TIME;
     loop {
-        let reply = match session.call("_resolve_paths", &params).await {
+        let reply = match session.call("resolve_paths", &params).await {
             // A board that is not updated yet must still take and serve files.
             Err(failure) if failure.has_code(Code::MethodNotFound) => {
                 return Ok(paths.iter().copied().map(Resolved::unchecked).collect());

@@ -19,7 +19,6 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::state;
 use crate::client::args::ClientArgs;
 use crate::client::credential::Credential;
 use crate::client::rpc::{Answer, Client, HAS_OWNER, RequestBody, RpcError};
@@ -37,7 +36,6 @@ use roundel_runtime::tls::Pin;
 use roundel_security::token::Token;
 use roundel_wire::conditional::parse_date;
 use roundel_wire::form;
-use roundel_wire::jsonrpc::Code;
 
 /// An earlier state or version, as the parameters of methods and of `/files`.
 pub(super) type Earlier = Vec<(&'static str, Value)>;
@@ -267,12 +265,11 @@ impl Session {
         struct Omission {
             incomplete: bool,
         }
-        const METHOD: &str = "_list_objects";
+        const METHOD: &str = "list_objects";
         let omits = |page: &RawValue| {
             serde_json::from_str(page.get()).is_ok_and(|it: Omission| it.incomplete)
         };
         self.add_earlier(&mut params);
-        // Older boards refuse the parameter, so it is sent only once it is needed.
         let mut failure = None;
         if self.ring.synced_ms.get().is_none() {
             match self.call(METHOD, &params).await {
@@ -361,10 +358,6 @@ impl Session {
             return Ok(response);
         }
         let body = read_short(response).await;
-        if matches!(status.as_u16(), 404 | 413) {
-            // A release without files sends these for other reasons.
-            check_support(&mut self.client).await?;
-        }
         let failure = match serde_json::from_slice::<Envelope>(&body) {
             Ok(envelope) => failure_of(RpcError::Answer(envelope.error)),
             Err(_) => Failure::new(
@@ -444,16 +437,6 @@ impl Session {
     }
 }
 
-/// Fails if the board runs a release without files.
-pub(crate) async fn check_support(client: &mut Client) -> Result<(), Failure> {
-    match client.call(state::METHOD, &json!({})).await {
-        Err(RpcError::Answer(answer)) if answer.code == Code::MethodNotFound.number() => {
-            Err(failure_of(RpcError::Answer(answer)))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// Returns a request for a file, without a body.
 pub(super) fn request(method: Method, name: &ObjectName) -> Request<RequestBody> {
     request_with(method, name, "")
@@ -480,8 +463,8 @@ pub(super) async fn read_short(response: Response<Incoming>) -> Bytes {
 
 /// Converts an error of a call on files. The usual next steps are those for keys.
 pub(crate) fn failure_of(error: RpcError) -> Failure {
-    let (code, reason) = match &error {
-        RpcError::Answer(answer) => (answer.code, answer.data["reason"].as_str().map(escaped)),
+    let reason = match &error {
+        RpcError::Answer(answer) => answer.data["reason"].as_str().map(escaped),
         RpcError::Silent { .. } | RpcError::Broken { .. } => {
             let next = "check the boards with `roundel status`, then run the command again";
             return Failure::from(error).with_next(next);
@@ -489,12 +472,6 @@ pub(crate) fn failure_of(error: RpcError) -> Failure {
         _ => return error.into(),
     };
     let failure = Failure::from(error);
-    if code == Code::MethodNotFound.number() {
-        let failure = failure.with_what("this board runs a release without files");
-        return failure
-            .with_next("update all boards of the ring")
-            .transient();
-    }
     match reason.as_ref().and_then(|reason| reason.rsplit_once("; ")) {
         Some((what, next)) if failure.kind() != Kind::Unauthorised => {
             failure.with_what(what).with_next(next)

@@ -82,14 +82,14 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if is_for_bucket {
         // `set_bucket` would create a bucket whose name was mistyped.
         let probe = json!({"bucket": bucket, "limit": 1});
-        let listed = client.call("_list_objects", &probe).await;
+        let listed = client.call("list_objects", &probe).await;
         if let Err(failure) = listed.map_err(at_location)
             && !failure.is_transient()
         {
             return Err(failure);
         }
         let params = json!({"bucket": bucket, "public": args.public});
-        let changed = client.call("_set_bucket", &params).await;
+        let changed = client.call("set_bucket", &params).await;
         changed.map_err(at_location)?;
         let url = format!("{origin}/files/{bucket}/");
         return Ok(match (args.client.json, args.public) {
@@ -101,7 +101,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let expires_s = args.expires.as_secs();
     let params = json!({"bucket": bucket, "key": location.key, "expires_s": expires_s});
     let mut client = client.confidential().await?;
-    let result = client.call_as::<Value, _>("_share_object", &params).await;
+    let result = client.call_as::<Value, _>("share_object", &params).await;
     let result = result.map_err(at_location)?;
     let url = format!("{origin}{}", result["url"].as_str().unwrap_or_default());
     if args.client.json {
@@ -128,10 +128,10 @@ async fn publish(prefix: &str, args: &Args, out: &mut Out) -> Result<(), Failure
             return Err(Failure::usage("this would publish all keys", next));
         }
         (true, _) => (
-            "_set_published",
+            "set_published",
             json!({"prefix": prefix, "public": args.public}),
         ),
-        (false, "") => ("_get_published", json!({})),
+        (false, "") => ("get_published", json!({})),
         (false, _) => {
             let next = "add --public to let anybody on the LAN read them, or --private";
             return Err(Failure::usage("keys have no links", next));
@@ -156,7 +156,7 @@ async fn publish(prefix: &str, args: &Args, out: &mut Out) -> Result<(), Failure
 async fn end_all(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
     let result = target::connect(args)
         .await?
-        .call("_end_shares", &json!({}))
+        .call("end_shares", &json!({}))
         .await?;
     let text = if args.json {
         result.get()

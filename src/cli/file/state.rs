@@ -8,7 +8,7 @@ use crate::client::rpc::Client;
 use crate::output::out::{escaped, format_bytes};
 
 /// The method that returns a [`FileState`].
-pub(crate) const METHOD: &str = "_get_file_state";
+pub(crate) const METHOD: &str = "get_file_state";
 
 /// The result of `get_file_state`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -45,7 +45,7 @@ pub(crate) enum Severity {
     Problem,
 }
 
-/// Fetches the state as the board sent it. An older board has none.
+/// Fetches the state as the board sent it.
 pub(crate) async fn fetch(client: &mut Client) -> Option<Box<RawValue>> {
     client.call(METHOD, &json!({})).await.ok()
 }
@@ -124,11 +124,8 @@ impl FileState {
         };
         if is_single && self.room_bytes > 0 {
             text = format!("{stored} stored, {room} free with one replica");
-        } else if is_unequal && !self.room_by_replicas.is_empty() {
-            text += &format!("; {more} more with one replica");
         } else if is_unequal {
-            // An older release counts only the room with all replicas as free.
-            text += &format!("; {more} more with fewer replicas");
+            text += &format!("; {more} more with one replica");
         }
         match is_single || self.writable_bytes == 0 {
             true => (Severity::Warning, text),

@@ -17,7 +17,7 @@ use crate::remove::ask;
 
 /// The method, and the members of its result that are added up.
 const UNDO: (&str, [&str; 12]) = (
-    "_undo_objects",
+    "undo_objects",
     [
         "restored",
         "reverted",
@@ -144,7 +144,7 @@ async fn time_of_warning(
     params: &Value,
 ) -> Result<Value, Failure> {
     let (bucket, removes_new) = (location.bucket.as_str(), params["remove_new"] == true);
-    let known = call(client, "_get_history", json!({"bucket": bucket})).await?;
+    let known = call(client, "get_history", json!({"bucket": bucket})).await?;
     if !removes_new && (!location.key.is_empty() || warnings(&known["buckets"][0]).is_empty()) {
         return Ok(Value::Null);
     }

@@ -21,7 +21,7 @@ pub(super) async fn counted_state(
 ) -> Result<Value, Failure> {
     let mut state = Value::Null;
     for _ in 0..POLLS_MAX {
-        state = call(client, "_get_history", json!({"bucket": bucket})).await?;
+        state = call(client, "get_history", json!({"bucket": bucket})).await?;
         if state["buckets"][0]["counting"] != true {
             break;
         }
@@ -34,20 +34,16 @@ pub(super) async fn counted_state(
 pub(super) async fn fresh_state(client: &mut Client, bucket: &str) -> Result<Value, Failure> {
     let _ = call(
         client,
-        "_set_history",
+        "set_history",
         json!({"bucket": bucket, "now": true}),
     )
     .await;
     counted_state(client, Some(bucket)).await
 }
 
-/// Returns the warnings in a row of `get_history`, from the oldest. An older board has one.
+/// Returns the warnings in a row of `get_history`, from the oldest.
 pub(super) fn warnings(row: &Value) -> &[Value] {
-    match (&row["warnings"], &row["warning"]) {
-        (Value::Array(all), _) => all,
-        (_, Value::Null) => &[],
-        (_, one) => std::slice::from_ref(one),
-    }
+    row["warnings"].as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Returns a time in RFC 3339, which needs no quotes in a command.

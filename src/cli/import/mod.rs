@@ -42,19 +42,6 @@ const IN_FLIGHT_BYTES_MAX: usize = limit::UNAUTHENTICATED_BODIES_BYTES_MAX / 2;
 const REPORTED_MAX: u64 = 20;
 /// The number of file bytes in one unit of progress.
 const STEP_BYTES: u64 = 1_024;
-/// The parameters of `put` that older releases lack, and the next step for each.
-const NEWER_PARAMETERS: [(&str, &str); 2] = [
-    (
-        "triggers",
-        "this board's release cannot store items without firing triggers; update it, or choose an \
-         updated board with --node",
-    ),
-    (
-        "type",
-        "this board's release has no counters, sets and maps; update every board, or store them \
-         as plain values: jq -c 'del(.type)' FILE | roundel import",
-    ),
-];
 
 /// Arguments of `roundel import`.
 #[derive(Debug, clap::Args)]
@@ -461,16 +448,9 @@ impl Import {
         };
         let is_answer = matches!(error, RpcError::Answer(_));
         let why = error.to_string();
-        let mut failure = Failure::from(error);
-        let is_missing = |name| why.contains(&format!("has no parameter '{name}'"));
-        let missing = NEWER_PARAMETERS.iter().find(|(name, _)| is_missing(name));
-        let is_old_board = missing.is_some();
-        if let Some((_, next)) = missing {
-            failure = failure.with_next(next);
-        }
+        let failure = Failure::from(error);
         // These errors would affect every other item too.
-        let is_fatal =
-            is_old_board || matches!(failure.kind(), Kind::Unauthorised | Kind::Unavailable);
+        let is_fatal = matches!(failure.kind(), Kind::Unauthorised | Kind::Unavailable);
         if is_answer && !is_fatal {
             self.count.skip_line(done.number, &why);
         } else if self

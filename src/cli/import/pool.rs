@@ -23,7 +23,7 @@ const LOCAL_CONNECTIONS_MAX: usize = 128;
 const PUTS_BEFORE_GROWTH: u64 = 256;
 /// Concurrent probes: the number of TLS handshakes that a board accepts without a pause.
 const PROBES_MAX: usize = 8;
-/// A method that every release has, that changes nothing, and that no script can replace.
+/// A method that changes nothing.
 const PROBE: &str = "get_node_state";
 
 /// Clients for one board, each with its own connection.

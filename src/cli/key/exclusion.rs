@@ -47,9 +47,9 @@ impl KnownBoard {
     }
 }
 
-/// Returns the removed and revoked boards. An older release lists none.
+/// Returns the removed and revoked boards.
 pub(super) async fn former_boards(board: &mut Client) -> Vec<KnownBoard> {
-    let result = board.call_as("_get_former_nodes", &json!({})).await;
+    let result = board.call_as("get_former_nodes", &json!({})).await;
     let result: serde_json::Value = result.unwrap_or_default();
     Vec::deserialize(&result["nodes"]).unwrap_or_default()
 }
@@ -94,7 +94,7 @@ pub(super) async fn reset(args: &ResetArgs, out: &mut Out) -> Result<(), Failure
             "accept it on the ring's web page, or with `roundel key accept`",
         ),
         false => (
-            "_start_new_ring",
+            "start_new_ring",
             "it is now a ring of its own, with a new cluster key",
         ),
     };

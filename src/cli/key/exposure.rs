@@ -35,10 +35,10 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     for secret in &args.keep {
         let params = json!({"secret": secret});
-        client.call("_keep_credential", &params).await?;
+        client.call("keep_credential", &params).await?;
         note(&format!("kept {}", escaped(secret)));
     }
-    let all: Value = client.call_as("_get_credentials", &json!({})).await?;
+    let all: Value = client.call_as("get_credentials", &json!({})).await?;
     let Some(secrets) = all["exposed"].as_array() else {
         return Err(Failure::failed(
             "this board's release does not list such secrets; update it, or see `roundel status`",

@@ -65,11 +65,11 @@ pub(super) struct Args {
 pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     let (method, params) = match &args.name {
-        None => ("_get_credentials", json!({})),
-        Some(name) if args.remove => ("_revoke_hook", json!({"name": name})),
+        None => ("get_credentials", json!({})),
+        Some(name) if args.remove => ("revoke_hook", json!({"name": name})),
         Some(name) => {
             client = client.confidential().await?;
-            ("_create_hook", definition(name, args))
+            ("create_hook", definition(name, args))
         }
     };
     let mut result: Value = client.call_as(method, &params).await?;

@@ -145,7 +145,7 @@ async fn create_token(
     let created = client
         .confidential()
         .await?
-        .call_as("_create_token", params)
+        .call_as("create_token", params)
         .await;
     match created.map_err(Failure::from) {
         Err(refusal) if refusal.kind() == Kind::Unauthorised => Err(refusal.with_next(NEXT)),
@@ -178,7 +178,7 @@ async fn revoke(login: &Login, administrators: &[&Login]) {
     };
     for it in administrators {
         if let Ok(mut client) = it.connect(&it.boards).await
-            && client.call("_revoke_token", &json!([name])).await.is_ok()
+            && client.call("revoke_token", &json!([name])).await.is_ok()
         {
             return;
         }

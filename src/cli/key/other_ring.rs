@@ -8,7 +8,7 @@ use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
-use roundel_service::health::COST_OF_JOINING;
+use roundel_base::health::COST_OF_JOINING;
 
 /// Arguments of `roundel key join`.
 #[derive(Debug, clap::Args)]
@@ -50,7 +50,7 @@ pub(super) async fn join(args: &JoinArgs, out: &mut Out) -> Result<(), Failure> 
 pub(super) async fn keep_apart(args: &ApartArgs, out: &mut Out) -> Result<(), Failure> {
     let mut board = target::connect(&args.client).await?;
     let params = json!({"undo": args.undo});
-    let result: Value = board.call_as("_keep_apart", &params).await?;
+    let result: Value = board.call_as("keep_apart", &params).await?;
     let names = result["names"].as_array().into_iter().flatten();
     let names = Vec::from_iter(names.filter_map(Value::as_str)).join(", ");
     let text = match (args.client.json, args.undo) {

@@ -50,7 +50,7 @@ pub(super) async fn create_token(
     session
         .request("/presentation/login", Some(json!({"password": password})))
         .await?;
-    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "_create_token", "params": params});
+    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "create_token", "params": params});
     let created = session.request("/rpc", Some(call)).await;
     // A session that is not ended expires.
     let _ = session

@@ -49,7 +49,7 @@ struct State {
 pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut board = target::connect(&args.client).await?;
     let (method, params) = match args.setting {
-        Some(setting) => ("_set_private", json!({"on": setting == Setting::On})),
+        Some(setting) => ("set_private", json!({"on": setting == Setting::On})),
         None => ("get_key_state", json!({})),
     };
     let result = board.call(method, &params).await?;

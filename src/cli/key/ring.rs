@@ -121,8 +121,6 @@ struct KeyState {
     revoked: Vec<String>,
     #[serde(default)]
     defined_before: Vec<String>,
-    /// Older boards omit this member.
-    #[serde(default)]
     tls_pin: String,
 }
 
@@ -151,8 +149,6 @@ impl KeyRequest<'_> {
         let mut advice = Vec::new();
         if let KeyRequest::Accept(_) = self {
             advice.push("accepted; `roundel nodes` lists a board once it has joined".into());
-        } else if let KeyRequest::Show(_) = self {
-            advice.extend(warning_of_older(board).await);
         } else if let KeyRequest::Revoke(_) = self {
             let text = "if the revoked board is still on your network, switch it off. After a \
                         theft, replace the secrets that `roundel key exposed` lists";
@@ -304,13 +300,6 @@ async fn describe_left_out(board: &mut rpc::Client, mut members: Vec<String>) ->
             members.join(", ")
         )
     })
-}
-
-/// Returns the warning about waiting boards of an earlier release, if there are any.
-async fn warning_of_older(board: &mut rpc::Client) -> Option<String> {
-    let health: Value = board.call_as("_get_health", &json!({})).await.ok()?;
-    let mut alerts = health["alerts"].as_array()?.iter();
-    alerts.find_map(|it| it["details"]["warning"].as_str().map(escaped))
 }
 
 /// Warns before a board that waits for a ring is confirmed, and asks if there is a terminal.

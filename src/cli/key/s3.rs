@@ -15,7 +15,7 @@ use crate::client::rpc::Client;
 use crate::client::shape::ClusterState;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::file::session::{check_support, failure_of};
+use crate::file::session::failure_of;
 use crate::output::out::{Out, escaped, note, table};
 
 /// The region that clients are given. Boards accept any.
@@ -83,8 +83,8 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         return list(&mut client, args.client.json, out).await;
     }
     let (access_key, method, verb) = match (&args.remove, &args.keep) {
-        (Some(access_key), _) => (access_key, "_remove_s3_key", "removed"),
-        (_, Some(access_key)) => (access_key, "_keep_credential", "kept"),
+        (Some(access_key), _) => (access_key, "remove_s3_key", "removed"),
+        (_, Some(access_key)) => (access_key, "keep_credential", "kept"),
         _ => return create(&mut client, args, out).await,
     };
     let stopped = match args.remove {
@@ -107,9 +107,9 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the buckets whose backup needs a key. An earlier release does not know them.
+/// Returns the buckets whose backup needs a key.
 async fn backups_of(client: &mut Client, access_key: &str) -> Vec<String> {
-    let result = client.call_as("_get_backups", &json!({})).await;
+    let result = client.call_as("get_backups", &json!({})).await;
     let result: Value = result.unwrap_or_default();
     let needs_key = |backup: &&Value| {
         let mut keys = backup["keys"].as_array().into_iter().flatten();
@@ -133,10 +133,7 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
     };
     let mut endpoint = address::origin(&host, !is_open);
     let (pair, authority) = match is_open {
-        true => {
-            check_support(client).await?;
-            (well_known_pair(args), None)
-        }
+        true => (well_known_pair(args), None),
         false => {
             let mut client = client.confidential().await?;
             let pair = make_pair(&mut client, args).await?;
@@ -192,7 +189,7 @@ async fn make_pair(client: &mut Client, args: &Args) -> Result<Pair, Failure> {
             params[member] = value.as_str().into();
         }
     }
-    let pair = client.call_as("_make_s3_key", &params).await;
+    let pair = client.call_as("make_s3_key", &params).await;
     pair.map_err(failure_of)
 }
 
@@ -215,7 +212,7 @@ fn well_known_pair(args: &Args) -> Pair {
 }
 
 async fn list(client: &mut Client, json: bool, out: &mut Out) -> Result<(), Failure> {
-    let result = client.call("_list_s3_keys", &json!({})).await;
+    let result = client.call("list_s3_keys", &json!({})).await;
     let result = result.map_err(failure_of)?;
     if json {
         return Ok(writeln!(out, "{}", result.get())?);

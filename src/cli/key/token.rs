@@ -71,10 +71,10 @@ impl Args {
 pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     let (text, result) = if let Some(name) = &args.remove {
-        let result: Value = client.call_as("_revoke_token", &json!([name])).await?;
+        let result: Value = client.call_as("revoke_token", &json!([name])).await?;
         (format!("revoked {}", escaped(name)), result)
     } else if args.list {
-        let all: Value = client.call_as("_get_credentials", &json!({})).await?;
+        let all: Value = client.call_as("get_credentials", &json!({})).await?;
         let header = ["NAME", "SCOPE", "PREFIX", "BUCKET", "EXPIRES"]
             .map(String::from)
             .to_vec();
@@ -95,7 +95,7 @@ pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure>
         let result: Value = client
             .confidential()
             .await?
-            .call_as("_create_token", &params)
+            .call_as("create_token", &params)
             .await?;
         note_expiry(args, result["token"].as_str().unwrap_or_default());
         (

@@ -33,7 +33,7 @@ pub(crate) struct Args {
 /// Fails if no board is found or the call fails.
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let change = Change {
-        method: "_add_count",
+        method: "add_count",
         key: &args.key,
         parameter: "by",
         operand: to_json(&args.by),

@@ -46,8 +46,8 @@ pub(crate) async fn run(args: Args, operation: Operation, out: &mut Out) -> Resu
     }
     let change = Change {
         method: match operation {
-            Operation::Add => "_add_elements",
-            Operation::Discard => "_remove_elements",
+            Operation::Add => "add_elements",
+            Operation::Discard => "remove_elements",
         },
         key: &args.key,
         parameter: "elements",

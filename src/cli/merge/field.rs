@@ -52,9 +52,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         Some(value) => {
             let value = read_value(value, args.string)?;
             let fields = Members::from([(args.name.clone(), value)]);
-            ("_set_fields", to_json(&fields))
+            ("set_fields", to_json(&fields))
         }
-        None if args.remove => ("_remove_fields", to_json(&json!([args.name]))),
+        None if args.remove => ("remove_fields", to_json(&json!([args.name]))),
         None => return print(&args, out).await,
     };
     let change = Change {

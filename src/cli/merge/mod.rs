@@ -81,12 +81,6 @@ impl Change<'_> {
         let next = match &error {
             RpcError::Silent { .. } | RpcError::Broken { .. } => self.if_unknown,
             RpcError::Answer(answer) if answer.data["outcome"] == "unknown" => self.if_unknown,
-            RpcError::Answer(answer) if answer.is_unknown_method() => {
-                let what = "this board's release has no counters, sets and maps";
-                return Failure::from(error)
-                    .with_what(what)
-                    .with_next("update every board of the ring; see docs/operating/upgrading.md");
-            }
             RpcError::Answer(answer) if answer.is_too_large() => {
                 // The board's remedy depends on the type, unlike the one for the error code.
                 let reason = answer.data["reason"]

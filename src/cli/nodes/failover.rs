@@ -52,11 +52,11 @@ impl Options {
             .iter()
             .any(|it| !params[it].is_null())
         {
-            client.call("_set_failover", &params).await?;
+            client.call("set_failover", &params).await?;
         } else if self.failover.is_none() {
             return Ok(false);
         }
-        let state: Value = client.call_as("_get_failover", &json!({})).await?;
+        let state: Value = client.call_as("get_failover", &json!({})).await?;
         match (as_json, self.carry_on) {
             (true, _) => writeln!(out, "{state}")?,
             (_, true) => writeln!(
@@ -83,8 +83,7 @@ impl Options {
 /// Returns the state once the board has checked its files, and names those that it lacks.
 async fn report_incomplete(client: &mut Client) -> Result<Value, Failure> {
     for poll in 0..CHECK_POLLS.0 {
-        let state: Value = client.call_as("_get_failover", &json!({})).await?;
-        // An older release leaves the member out.
+        let state: Value = client.call_as("get_failover", &json!({})).await?;
         if state.get("incomplete") == Some(&Value::Null) {
             if poll == 2 {
                 note("the board is checking which files it has");
@@ -131,7 +130,7 @@ async fn carry_on(client: &mut Client, is_confirmed: bool) -> Result<(), Failure
         })?;
     }
     client
-        .call("_check_data", &json!({"action": "carry_on"}))
+        .call("check_data", &json!({"action": "carry_on"}))
         .await?;
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::client::args::ClientArgs;
-use crate::client::rpc::{Client, RpcError};
+use crate::client::rpc::Client;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::file::location::SCHEME;
@@ -14,7 +14,6 @@ use crate::file::session::failure_of;
 use crate::output::out::{Out, escaped, format_ms, note, table};
 use crate::span;
 use roundel_base::time::WallTime;
-use roundel_wire::jsonrpc::Code;
 
 /// A board waits up to 12 s for the receiver of a test.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -131,7 +130,7 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
                 "after_s": after.as_secs(), "certificate": certificate});
             let added = call(
                 &mut client.confidential().await?,
-                "_add_notification",
+                "add_notification",
                 params,
             )
             .await?;
@@ -147,16 +146,16 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
             )
         }
         Verb::List(_) => {
-            let all = call(client, "_get_notifications", json!({})).await?;
+            let all = call(client, "get_notifications", json!({})).await?;
             (describe(&all, out), all)
         }
         Verb::Test { name, .. } => return test(client, name.as_deref(), options.json, out).await,
         Verb::Remove { name, .. } => {
-            let removed = call(client, "_remove_notification", json!([name])).await?;
+            let removed = call(client, "remove_notification", json!([name])).await?;
             (format!("removed {}\n", escaped(name)), removed)
         }
         Verb::Keep { name, .. } => {
-            let kept = call(client, "_keep_credential", json!({"target": name})).await?;
+            let kept = call(client, "keep_credential", json!({"target": name})).await?;
             (format!("kept {}\n", escaped(name)), kept)
         }
         Verb::Expect {
@@ -166,7 +165,7 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
                 .strip_prefix(SCHEME)
                 .unwrap_or(bucket)
                 .trim_end_matches('/');
-            let result = call(client, "_expect_writes", json!([bucket, every_s])).await?;
+            let result = call(client, "expect_writes", json!([bucket, every_s])).await?;
             (format!("{}\n", expectation(bucket, *every_s)), result)
         }
     };
@@ -177,15 +176,7 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
 }
 
 async fn call(client: &mut Client, method: &str, params: Value) -> Result<Value, Failure> {
-    client
-        .call_as(method, &params)
-        .await
-        .map_err(|error| match &error {
-            RpcError::Answer(it) if it.code == Code::MethodNotFound.number() => {
-                failure_of(error).with_what("this board runs a release without notifications")
-            }
-            _ => failure_of(error),
-        })
+    client.call_as(method, &params).await.map_err(failure_of)
 }
 
 /// Tests every chosen target, even if one fails.
@@ -195,14 +186,14 @@ async fn test(
     json: bool,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let all = call(client, "_get_notifications", json!({})).await?;
+    let all = call(client, "get_notifications", json!({})).await?;
     let names = rows(&all["targets"]).iter().map(|it| text_of(&it["name"]));
     let names = name.map_or(names.collect(), |name| vec![name.to_owned()]);
     let mut failed = names
         .is_empty()
         .then(|| Failure::new(Kind::NotFound, "there are no targets", ADD_ONE));
     for name in names {
-        match call(client, "_test_notification", json!([name])).await {
+        match call(client, "test_notification", json!([name])).await {
             Ok(result) if json => writeln!(out, "{result}")?,
             Ok(result) => writeln!(out, "{name}: sent. {}", text_of(&result["next"]))?,
             Err(failure) => {

@@ -276,10 +276,6 @@ fn display_width(cell: &str) -> usize {
     first + after.map(|text| text.chars().count()).sum::<usize>()
 }
 
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{escaped as shown, format_ms as spoken_time, sanitize as tame};
-
 #[cfg(test)]
 mod tests {
     use super::*;

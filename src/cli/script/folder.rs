@@ -20,6 +20,8 @@ use crate::output::out::{Out, escaped, note};
 use crate::remove::ask;
 use crate::replace;
 use roundel_base::text::counted;
+use roundel_service::method::Table;
+use roundel_service::program::check_name_available;
 
 const PROGRAM: &str = "program.json";
 
@@ -129,9 +131,10 @@ pub(super) async fn push(
     let is_empty = program.values().all(|list| *list == json!([]));
     program.insert("replace".into(), replace.into());
     let mut client = target::connect(args).await?;
+    check_names(&mut client, &program).await?;
     // A script that deploys a directory has nobody to ask, but an empty one is a mistake.
     if replace && !dry && !yes && (is_empty || stdin().is_terminal()) {
-        confirm_removals(&mut client, program.clone()).await?;
+        confirm_removals(&mut client, &program).await?;
     }
     program.insert("dry".into(), dry.into());
     let reply = client.call("set_program", &Value::from(program)).await?;
@@ -158,16 +161,48 @@ pub(super) async fn push(
     Ok(())
 }
 
+/// Returns the names that a push would report in this list: `added` or `removed`.
+async fn preview(
+    client: &mut Client,
+    program: &Map<String, Value>,
+    list: &str,
+) -> Result<Vec<String>, Failure> {
+    let mut program = Value::from(program.clone());
+    program["dry"] = true.into();
+    let reply = client.call("set_program", &program).await?;
+    let reply: Value = serde_json::from_str(reply.get()).unwrap_or_default();
+    let names = reply[list].as_array().into_iter().flatten();
+    Ok(names.filter_map(Value::as_str).map(escaped).collect())
+}
+
+/// Refuses new methods and aliases that would never run. A board accepts them, because a backup may
+/// have some.
+async fn check_names(client: &mut Client, program: &Map<String, Value>) -> Result<(), Failure> {
+    let table = Table::standard();
+    let lists = ["methods", "aliases"].map(|list| program.get(list).and_then(Value::as_array));
+    let entries = lists.into_iter().flatten().flatten();
+    let names = entries.filter_map(|it| it["name"].as_str());
+    let mut taken = Vec::from_iter(names.filter(|it| check_name_available(it, &table).is_err()));
+    if !taken.is_empty() {
+        let added = preview(client, program, "added").await?;
+        taken.retain(|name| added.iter().any(|it| it == name));
+    }
+    match taken.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(
+            Kind::Failed,
+            format!("built-in methods have these names: {}", taken.join(", ")),
+            "rename your files and their functions, and push again",
+        )),
+    }
+}
+
 /// Names the definitions that a program would remove, and asks if there are any.
 async fn confirm_removals(
     client: &mut Client,
-    mut program: Map<String, Value>,
+    program: &Map<String, Value>,
 ) -> Result<(), Failure> {
-    program.insert("dry".into(), true.into());
-    let reply = client.call("set_program", &Value::from(program)).await?;
-    let reply: Value = serde_json::from_str(reply.get()).unwrap_or_default();
-    let removed = reply["removed"].as_array().into_iter().flatten();
-    let names = Vec::from_iter(removed.filter_map(Value::as_str).map(escaped));
+    let names = preview(client, program, "removed").await?;
     match names.is_empty() {
         true => Ok(()),
         false => ask(&format!(

@@ -104,13 +104,6 @@ impl Program {
                 _ => format!("{count} definitions need a newer release; update this board"),
             });
         }
-        let older = self.0["older"].as_array().map_or(0, Vec::len);
-        if older > 0 {
-            remarks.push(match older {
-                1 => "1 board has a release that cannot run scripts; update it".into(),
-                _ => format!("{older} boards have a release that cannot run scripts; update them"),
-            });
-        }
         remarks
     }
 }

@@ -63,7 +63,7 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         "normal": (args.normal || args.forget_normal).then_some(args.normal),
     });
     let result =
-        super::retry_until_announced(async || call(board, "_set_copy", params.clone()).await)
+        super::retry_until_announced(async || call(board, "set_copy", params.clone()).await)
             .await?;
     let bucket = result["bucket"].as_str().unwrap_or_default();
     let text = match args.stop {

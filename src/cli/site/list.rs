@@ -66,8 +66,8 @@ fn show_settings(site: &Site, port: u16, out: &mut Out) -> io::Result<()> {
         way,
         format!("calls allowed: {}", site.allow),
         match site.has_rate {
-            Some(false) => "default rate".to_owned(),
-            _ => format!("up to {} KiB/s", site.rate_kib),
+            false => "default rate".to_owned(),
+            true => format!("up to {} KiB/s", site.rate_kib),
         },
     ];
     parts.extend(site.local.then(|| "on this LAN now".to_owned()));

@@ -25,7 +25,7 @@ use state::Sites;
 
 pub(crate) use list::ago;
 
-const GET_SITES: &str = "_get_sites";
+const GET_SITES: &str = "get_sites";
 /// The share that stands for the whole ring.
 const EVERYTHING: &str = "*";
 
@@ -144,10 +144,6 @@ fn failure_of(error: RpcError) -> Failure {
         _ => return error.into(),
     };
     let mut failure = Failure::from(error);
-    if code == Code::MethodNotFound.number() {
-        let failure = failure.with_what("this board runs a release without sites");
-        return failure.with_next("update all boards of the ring");
-    }
     if code == Code::BadDestination.number() {
         failure = failure.with_kind(Kind::NotFound);
     }

@@ -80,7 +80,7 @@ pub(super) async fn invite(
         "through": args.through, "as": args.own_name, "map_port": args.map_port.then_some(true),
         "nearby": args.nearby.then_some(true),
     });
-    let result = call(&mut board.confidential().await?, "_invite_site", params).await?;
+    let result = call(&mut board.confidential().await?, "invite_site", params).await?;
     let invitation = result["invitation"].as_str().unwrap_or_default();
     report(&result, invitation, &args.client, out)?;
     if args.client.json {
@@ -116,7 +116,7 @@ pub(super) async fn add(board: &mut Client, args: &AddArgs, out: &mut Out) -> Re
     let board = &mut board.with_answer_time_max(ADD_TIMEOUT);
     let params = json!({"invitation": invitation, "name": args.name});
     let progress = Progress::new("connecting to the other ring", "", None);
-    let result = progress.during(call(board, "_add_site", params)).await?;
+    let result = progress.during(call(board, "add_site", params)).await?;
     let name = result["name"].as_str().unwrap_or_default();
     let boards = counted(result["boards"].as_u64().unwrap_or_default(), "board");
     let text = format!("paired with {name} ({boards})");
@@ -137,7 +137,7 @@ pub(super) async fn remove(
     args: &RemoveArgs,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let result = call(board, "_remove_site", json!({"name": args.site})).await?;
+    let result = call(board, "remove_site", json!({"name": args.site})).await?;
     let text = format!("removed {}; copies stay, as ordinary buckets", args.site);
     report(&result, &text, &args.client, out)
 }

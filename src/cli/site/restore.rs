@@ -94,7 +94,7 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         let params = json!({"site": args.site, "share": share, "to": args.to,
             "as_of": as_of, "prefix": args.prefix, "partial": args.partial.then_some(true),
             "old": args.old.then_some(true), "stop": args.stop.then_some(true)});
-        match call(board, "_restore_copy", params).await {
+        match call(board, "restore_copy", params).await {
             Ok(result) => started.push((share, result)),
             Err(failure) => {
                 if let Err(earlier) = std::mem::replace(&mut refused, Err(failure)) {
@@ -133,7 +133,7 @@ async fn restore_ring(board: &mut Client, args: &Args, out: &mut Out) -> Result<
     let site = &args.site;
     let params = json!({"site": site, "share": EVERYTHING, "stop": args.stop.then_some(true),
         "before_change": (args.before_change || args.latest).then_some(args.before_change)});
-    let mut result = call(board, "_restore_copy", params).await?;
+    let mut result = call(board, "restore_copy", params).await?;
     if args.stop || args.no_wait {
         let text = match args.stop {
             true => format!("stopped restoring from {site}; what has arrived stays"),

@@ -23,8 +23,8 @@ pub(super) async fn note_readable(board: &mut Client, site: &Site) {
         Ok(Value::Object(mut result)) => result.remove(list)?.as_array().cloned(),
         _ => None,
     };
-    let backups = rows("_get_backups", "backups").await.unwrap_or_default();
-    let buckets = rows("_list_objects", "buckets").await;
+    let backups = rows("get_backups", "backups").await.unwrap_or_default();
+    let buckets = rows("list_objects", "buckets").await;
     let is_hidden = |name: &str| {
         let is_encrypted = |it: &Value| it["bucket"] == name && it["kind"] != "files";
         site.left_out.iter().chain(&kept).any(|it| it == name) || backups.iter().any(is_encrypted)

@@ -10,7 +10,7 @@ use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
 
-const SET_SITE: &str = "_set_site";
+const SET_SITE: &str = "set_site";
 
 /// Arguments of `roundel site share`.
 #[derive(Debug, clap::Args)]

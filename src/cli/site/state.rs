@@ -34,8 +34,8 @@ pub(super) struct Site {
     pub(super) invited: bool,
     pub(super) allow: String,
     pub(super) rate_kib: u64,
-    /// Whether the owner has set the rate; unknown to older releases.
-    pub(super) has_rate: Option<bool>,
+    /// Whether the owner has set the rate.
+    pub(super) has_rate: bool,
     /// The link stays within one LAN.
     pub(super) local: bool,
     pub(super) router_problem: Option<String>,

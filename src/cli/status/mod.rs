@@ -62,7 +62,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let cluster: ClusterState = serde_json::from_str(results[1].get()).map_err(malformed)?;
     let stats: NodeStats = serde_json::from_str(results[2].get()).map_err(malformed)?;
     let mut evidence: Evidence = serde_json::from_str(results[2].get()).map_err(malformed)?;
-    let health = client.call_as("_get_health", &serde_json::json!({})).await;
+    let health = client.call_as("get_health", &serde_json::json!({})).await;
     let health: serde_json::Value = health.unwrap_or_default();
     evidence.has_alerts = health["alerts"].is_array();
     evidence.alerts = Vec::deserialize(&health["alerts"]).unwrap_or_default();
@@ -101,7 +101,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A board that does not know the method has no join code.
+/// Returns the state of the join code, which only an administrator may read.
 async fn join_code(client: &mut super::client::rpc::Client) -> Option<JoinCodeState> {
     let keys = client.call("get_key_state", &serde_json::json!({})).await;
     serde_json::from_str::<KeyState>(keys.ok()?.get())
@@ -115,15 +115,15 @@ async fn fetch_backups(
     files: &FileState,
 ) -> Option<serde_json::Value> {
     files.has_files().then_some(())?;
-    let result = client.call_as("_get_backups", &serde_json::json!({})).await;
+    let result = client.call_as("get_backups", &serde_json::json!({})).await;
     let mut result: serde_json::Value = result.ok()?;
     Some(result.get_mut("backups")?.take()).filter(|it| it.get(0).is_some())
 }
 
-/// Describes the age of the SD card's software. An older release does not know it.
+/// Describes the age of the SD card's software.
 async fn age_line(client: &mut super::client::rpc::Client, paint: Paint) -> Option<String> {
     let machine: serde_json::Value = client
-        .call_as("_get_machine", &serde_json::json!({}))
+        .call_as("get_machine", &serde_json::json!({}))
         .await
         .ok()?;
     let age = escaped(machine["software"]["age"].as_str()?);
@@ -168,12 +168,11 @@ struct KeyState {
 struct Alert {
     headline: String,
     advice: String,
-    /// The rest of the text. An earlier release sends only the whole.
-    explanation: Option<String>,
-    text: String,
+    /// The rest of the text.
+    explanation: String,
 }
 
-/// What a board of an older release does not report.
+/// What `status` learns besides the board's state.
 #[derive(Default, Deserialize)]
 struct Evidence {
     replicated: Option<String>,
@@ -272,7 +271,9 @@ fn status_lines(
         };
         lines.push(format!("{:<15} {}", "Access", paint.warn(text)));
     } else {
-        lines.extend(access(state, paint).map(|text| format!("{:<15} {text}", "Access")));
+        lines.extend(
+            access(state, &node.version, paint).map(|text| format!("{:<15} {text}", "Access")),
+        );
         lines.extend(pairing(node, paint).map(|text| format!("{:<15} {text}", "Pairing")));
     }
     lines.extend(store(node, stats, paint).map(|text| format!("{:<15} {text}", "Store")));
@@ -288,7 +289,6 @@ fn status_lines(
 }
 
 /// Returns the lines in which `status` shows the problems of a result of `get_health`.
-#[doc(hidden)]
 pub fn lines_of_health(health: &serde_json::Value) -> Vec<String> {
     let alerts = Vec::deserialize(&health["alerts"]).unwrap_or_default();
     problem_lines(&[], &alerts, Paint::default())
@@ -300,14 +300,9 @@ fn problem_lines(texts: &[String], alerts: &[Alert], paint: Paint) -> Vec<String
     for Alert {
         headline,
         advice,
-        explanation,
-        text,
+        explanation: rest,
     } in alerts
     {
-        let Some(rest) = explanation else {
-            values.push(paint.bad(&escaped(text)));
-            continue;
-        };
         let headline = format!("{headline}.");
         values.push(format!(
             "{} {}",
@@ -330,7 +325,7 @@ fn problem_lines(texts: &[String], alerts: &[Alert], paint: Paint) -> Vec<String
     )
 }
 
-/// Describes the store's state and location. `None` for an older board whose store is open.
+/// Describes the store's state and location. `None` if it is open, and its location unknown.
 fn store(node: &NodeState, stats: &NodeStats, paint: Paint) -> Option<String> {
     let location = node
         .medium
@@ -383,6 +378,8 @@ fn image(node: &NodeState, paint: Paint) -> impl Iterator<Item = (&'static str, 
     own.into_iter().chain(last)
 }
 
+/// The start of the version of the last release, whose rings have no owner.
+const LAST_RELEASE: &str = "0.2.";
 /// The description of a ring without an owner.
 const PROVISIONAL: &str = "provisional: no owner yet, so anyone on this LAN can read \
     and write keys; the first password, bucket or secret ends that, as does `roundel key confirm`";
@@ -391,9 +388,20 @@ const CLOSED: &str = "closed: unauthenticated clients can read only what is publ
     asks to join another, the ring confirms itself once all its boards are online and updated";
 
 /// Describes the access of unauthenticated clients, and what the owner can do about it.
-fn access(state: &ClusterState, paint: Paint) -> Option<String> {
+fn access(state: &ClusterState, release: &str, paint: Paint) -> Option<String> {
     Some(match state.cluster.access.as_deref()? {
         _ if state.cluster.private => paint.good(crate::key::private::PRIVATE),
+        level @ ("keyed" | "provisional") if release.starts_with(LAST_RELEASE) => {
+            let verbs = if level == "keyed" {
+                "read"
+            } else {
+                "read and write"
+            };
+            paint.warn(&format!(
+                "{level}: this board's older software lets anyone on this LAN {verbs} all keys, \
+                 and perhaps files; update it"
+            ))
+        }
         "keyed" => paint.good("keyed: unauthenticated clients can read only what is published"),
         "closed" => paint.good(CLOSED),
         "provisional" => paint.warn(PROVISIONAL),

@@ -41,11 +41,20 @@ fn node(name: &str, alive: bool) -> serde_json::Value {
 
 #[test]
 fn access_level_is_described() {
-    let of = |access: Option<&str>| {
+    let of_release = |access: Option<&str>, release| {
         let mut cluster = json!({"cluster": {"name": "home", "nodes": []}});
         cluster["cluster"]["access"] = json!(access);
-        super::access(&serde_json::from_value(cluster).unwrap(), Paint::PLAIN)
+        super::access(
+            &serde_json::from_value(cluster).unwrap(),
+            release,
+            Paint::PLAIN,
+        )
     };
+    for (access, verbs) in [("keyed", "read"), ("provisional", "read and write")] {
+        let text = of_release(Some(access), "0.2.0+583784b").unwrap();
+        assert!(text.contains(&format!("LAN {verbs} all keys")), "{text}");
+    }
+    let of = |access| of_release(access, "0.3.0");
     assert!(
         of(Some("keyed"))
             .unwrap()

@@ -37,7 +37,7 @@ pub(super) enum Request {
     Report(Id, Links, Vec<(Id, Bytes)>),
     /// To the driving board, for a client.
     Query(Query),
-    /// From the driving board, before a notice: its problems. Earlier releases do not answer.
+    /// From the driving board, before a notice: its problems.
     Causes(Vec<crate::problem::CouncilProblem>),
 }
 

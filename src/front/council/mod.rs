@@ -28,7 +28,6 @@ mod exchange;
 pub mod machine;
 mod membership;
 mod page;
-#[doc(hidden)]
 pub mod problem;
 mod report;
 mod seat;

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use roundel_service::health::{Action, Alert, AlertKind, Wording, key_of_text};
+use roundel_base::health::{Action, Alert, AlertKind, Wording};
 
 const NEW_BOARDS: &str = "another member must run `roundel council admit SITE --as NAME`";
 
@@ -165,18 +165,10 @@ impl CouncilProblem {
     }
 }
 
-/// Describes a problem that has arrived only as its sentence, from a board of an earlier release.
-pub fn describe_sentence(sentence: &str) -> Alert {
-    let wording = Wording::new(
-        "The council has a problem",
-        "Open Sites on the web page.",
-        format!("From the {sentence}."),
-    );
-    alert("council_problem", sentence, wording)
-}
-
 fn alert(code: &'static str, sentence: &str, wording: Wording) -> Alert {
-    Alert::new(code, AlertKind::Site, key_of_text(sentence), wording).with(Action::ShowSites)
+    // Notifications have stored these keys.
+    let key = String::from_iter(sentence.chars().filter(char::is_ascii_alphabetic).take(48));
+    Alert::new(code, AlertKind::Site, key, wording).with(Action::ShowSites)
 }
 
 fn list(sites: &[String]) -> String {

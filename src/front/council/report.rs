@@ -3,16 +3,16 @@
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use roundel_base::health::Alert;
 use roundel_base::id::Id;
 use roundel_base::time::Time;
 use roundel_service::front::site::SiteLinks;
-use roundel_service::health::Alert;
 use roundel_service::method::{Outcome, unexpected_reply};
 use roundel_service::program::to_json;
 
 use super::CouncilDriver;
 use super::exchange::{Answer, Query};
-use super::problem::{CouncilProblem, describe_sentence};
+use super::problem::CouncilProblem;
 use super::seat::board_ids;
 use super::state::Driving;
 use crate::machine::{Council, Ledger, Member, Motion, Problem, quorum};
@@ -33,12 +33,9 @@ impl CouncilDriver<'_> {
     /// Returns the problems of the council, as the driving board has reported them.
     pub(crate) fn problems(&self) -> Vec<Alert> {
         let tables = self.tables();
-        let describe =
-            |sentence: &String| match tables.causes.iter().find(|it| it.sentence() == *sentence) {
-                Some(problem) => problem.describe(),
-                None => describe_sentence(sentence),
-            };
-        tables.problems.iter().map(describe).collect()
+        let causes = tables.causes.iter();
+        let current = causes.filter(|it| tables.problems.contains(&it.sentence()));
+        current.map(CouncilProblem::describe).collect()
     }
 
     /// Returns the problems that `status` shows, on the driving board.

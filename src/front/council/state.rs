@@ -63,7 +63,7 @@ pub(super) struct Tables {
     pub(super) driver: Option<Id>,
     /// The problems for `status`, from the driving board.
     pub(super) problems: Vec<String>,
-    /// The same as values, unless that board runs an earlier release.
+    /// The same as values, which may include some that have ended.
     pub(super) causes: Vec<crate::problem::CouncilProblem>,
     /// The received frames of each link.
     pub(super) inbox: BTreeMap<Id, FrameQueue>,

@@ -2,7 +2,7 @@
 
 use roundel_base::access::Scope;
 use roundel_base::call::{Call, MemberView, Reply, StrongCall, StrongReply};
-use roundel_base::id::Id;
+use roundel_base::health::Board;
 use roundel_service::health;
 
 use super::error::{NO_LEADER, RpcError};
@@ -39,13 +39,20 @@ impl Session {
     /// Implements Status. It lists what stops strong keys. Without a quorum it answers at once.
     pub(crate) async fn status(&self, _: StatusRequest) -> Result<StatusResponse, RpcError> {
         let overview = self.overview().await?;
+        // The client's overview has the problems only as descriptions.
+        let own = self.service.overview().await;
         let mut status = StatusResponse {
             version: ETCD_VERSION.into(),
-            errors: health::unwritable_voters(&overview),
+            errors: own
+                .map(|it| health::unwritable_voters(&it))
+                .unwrap_or_default(),
             ..Default::default()
         };
-        let header = if let Some(problem) = overview.strong.trouble(Id::short) {
-            status.errors = vec![NO_LEADER.into(), health::describe_problem(&problem)];
+        let header = if let Some(problem) = overview.strong.problem(Board::unnamed) {
+            status.errors = vec![
+                NO_LEADER.into(),
+                health::describe(&problem, &Board::own(&overview)),
+            ];
             ring_header(&overview)
         } else {
             let header = match self.current_header().await {

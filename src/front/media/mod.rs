@@ -133,11 +133,6 @@ pub fn topics() -> Vec<Vec<&'static str>> {
 }
 
 impl MediaServer<'_> {
-    /// Returns the media server's SystemUpdateID, for the publisher of its events.
-    pub fn media_update_id(&self) -> UpdateId {
-        self.state.update_id.clone()
-    }
-
     /// Handles a request below [`MEDIA`].
     ///
     /// # Errors

@@ -37,11 +37,11 @@ pub mod wire;
 
 use bytes::Bytes;
 
+use roundel_base::health::Refusal;
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::rng::RngExt;
 use roundel_service::Service;
 use roundel_service::front::{FrontEnd, StreamRoute};
-use roundel_service::health::problem::Refusal;
 use roundel_service::stream::{StreamAnswer, StreamRequest};
 use roundel_wire::conditional::format_date;
 

@@ -24,7 +24,7 @@ use super::Sites;
 use super::definition::SiteCopy;
 use super::link::SiteLink;
 use crate::machine::copy::{self, Host, Outcome, Plan, Response, Rules};
-use crate::wire::{Comparison, Hello, Refusal, Request, VERSION_HISTORY, reason, settings_share};
+use crate::wire::{Comparison, Hello, Request, reason, settings_share};
 
 /// The interval between the passes of a copy.
 const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -94,13 +94,8 @@ struct PassHost<'a> {
 
 impl Host for PassHost<'_> {
     fn request(&self, request: Request) -> Response {
-        let Request::Compare { origin, .. } = &request else {
+        if !matches!(request, Request::Compare { .. }) {
             return self.link.request(request);
-        };
-        let (_, wanted_ms) = origin.part();
-        if wanted_ms.is_some() && !self.has_history() {
-            let reason = "it runs a release without history, and must be updated";
-            return Box::pin(std::future::ready(Err(Refusal::Unavailable(reason.into()))));
         }
         let (response, is_public) = (self.link.request(request), self.is_public.clone());
         let note = move |response: &Bytes| {
@@ -111,10 +106,6 @@ impl Host for PassHost<'_> {
 
     fn now(&self) -> Now {
         self.sites.service.now()
-    }
-
-    fn has_history(&self) -> bool {
-        self.link.supports(VERSION_HISTORY)
     }
 
     fn warn(&self, bucket: &BucketName, warning: &Warning) {

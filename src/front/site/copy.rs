@@ -18,7 +18,7 @@ use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
 use super::method::{is_everything, share};
 use crate::machine::collection::{Collection, bounds};
 use crate::machine::copy::{CopyState, set_normal};
-use crate::wire::{Hello, Origin, SETTINGS, STRONG_KEYS, VERSION_HISTORY, is_reserved};
+use crate::wire::{Hello, Origin, SETTINGS, STRONG_KEYS, is_reserved};
 
 /// The days for which old objects stay, unless the owner sets them.
 pub(super) const KEEP_DAYS_DEFAULT: u32 = 30;
@@ -321,7 +321,7 @@ impl Sites<'_> {
         };
         let reason = "these files need a bucket; name an empty one with --to";
         let target = target.ok_or_else(|| Failure::params(reason))?;
-        let origin = self.origin_of_restore(&site, &share, args).await?;
+        let origin = self.origin_of_restore(&share, args).await?;
         match self
             .definitions()
             .copy(&site.name, &share, true)
@@ -370,15 +370,9 @@ impl Sites<'_> {
     }
 
     /// Returns the objects that the parameters `old`, `prefix` and `as_of` select.
-    async fn origin_of_restore(
-        &self,
-        site: &Site,
-        share: &Share,
-        args: &Args<'_>,
-    ) -> Result<Origin, Failure> {
+    async fn origin_of_restore(&self, share: &Share, args: &Args<'_>) -> Result<Origin, Failure> {
         let (share, prefix) = (share.clone(), args.prefix()?);
         let time_ms = self.service.histories().time(args, "as_of").await?;
-        let is_older = |hello: Hello| !hello.versions.contains(&VERSION_HISTORY);
         let reason = match (flag(args, "old")?, prefix.is_empty() && time_ms.is_none()) {
             (true, true) => return Ok(Origin::Old(share)),
             (false, true) => return Ok(Origin::Copy(share)),
@@ -390,12 +384,6 @@ impl Sites<'_> {
             }
             _ if time_ms > Some(self.service.write_time_ms().await) => {
                 "this time is in the future; choose an earlier one".to_owned()
-            }
-            _ if time_ms.is_some() && self.current_hello(site).is_some_and(is_older) => {
-                format!(
-                    "site {} runs a release without history; ask its owner to update it",
-                    site.name
-                )
             }
             _ => {
                 let mark = flag(args, "partial")?.then_some(Origin::PARTIAL);

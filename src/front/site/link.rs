@@ -126,15 +126,6 @@ impl SiteLink {
         self.with_machine(|machine| machine.peer().filter(|it| !it.is_abridged()).cloned())
     }
 
-    /// Returns whether the site has listed a version of the protocol.
-    pub(super) fn supports(&self, version: u8) -> bool {
-        self.with_machine(|machine| {
-            machine
-                .peer()
-                .is_some_and(|it| it.versions.contains(&version))
-        })
-    }
-
     pub(super) fn is_local(&self) -> bool {
         self.is_local.load(Ordering::Relaxed)
     }

@@ -30,9 +30,9 @@ mod interface;
 mod link;
 pub mod machine;
 mod method;
+mod migrate;
 pub mod net;
 mod pairing;
-#[doc(hidden)]
 pub mod problem;
 mod progress;
 mod rate;

@@ -2,10 +2,10 @@
 //!
 //! Anybody on the LAN may read `status`, so they name no file or address.
 
+use roundel_base::health::{Action, Alert, AlertKind, Subject, Wording, sentences};
 use roundel_base::site::{CopyProblem, KEYS_MAX, OBJECTS_MAX, Share, SiteName};
 use roundel_base::text::counted;
 use roundel_base::time::WallTime;
-use roundel_service::health::{Action, Alert, AlertKind, Subject, Wording, sentences};
 
 use super::definition::SiteCopy;
 use crate::machine::copy::HOLD_DAYS;
@@ -83,7 +83,7 @@ impl SiteProblem {
         };
         match self {
             SiteProblem::Unlinked(remedy) => {
-                let advice = "Ask its owner whether its boards are on and have internet.";
+                let advice = "Ask its owner whether its boards are on, online and up to date.";
                 alert(
                     "site_unlinked",
                     "",
@@ -177,7 +177,7 @@ impl SiteProblem {
 /// Returns the next step for a copy that this ring keeps, or that the site does (`is_remote`).
 fn advice(problem: &CopyProblem, site: &SiteName, is_remote: bool) -> String {
     let lacks_room = matches!(problem, CopyProblem::LimitReached | CopyProblem::DiskFull)
-        || problem.large_key().is_some();
+        || matches!(problem, CopyProblem::TooLarge(_));
     match (problem, is_remote) {
         (_, true) if lacks_room => format!("Ask the owner of site {site} for more room."),
         (CopyProblem::DiskFull, false) => "Remove files, or add a larger disk.".to_owned(),
@@ -271,7 +271,7 @@ pub(super) fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: b
         CopyProblem::NotShared => {
             format!("Site {site} does not share this. Ask its owner to run `roundel site share`.")
         }
-        _ if *problem == CopyProblem::outdated_source() => format!(
+        CopyProblem::SourceOutdated => format!(
             "Site {site} continues with one board, which may be out of date. New files arrive, \
              but edits and removals wait until its other board is back or removed."
         ),
@@ -286,7 +286,7 @@ pub(super) fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed
     let ask = |what: &str| format!("Ask the owner of site {site} to {what}.");
     if let Some(file) = large_file(problem, is_detailed) {
         return format!("{file} {}", ask("raise its size limit, or make room"));
-    } else if let Some(time_ms) = problem.changed_ms() {
+    } else if let &CopyProblem::Changed(time_ms) = problem {
         return changed(site, time_ms).text();
     }
     match problem {
@@ -313,7 +313,7 @@ pub(super) fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed
         CopyProblem::NotShared => {
             "This ring no longer shares it. Share it again with `roundel site share`.".to_owned()
         }
-        _ if *problem == CopyProblem::outdated_source() => format!(
+        CopyProblem::SourceOutdated => format!(
             "Edits and removals wait until the other board is back or removed, because the copy \
              may have newer files than this one. Before you remove it, fetch the copy with \
              `roundel site restore {site} SHARE --to NEW_BUCKET`."
@@ -375,7 +375,10 @@ fn common_problem(problem: &CopyProblem, is_detailed: bool) -> String {
 }
 
 fn large_file(problem: &CopyProblem, is_detailed: bool) -> Option<String> {
-    problem.large_key().map(|key| match is_detailed {
+    let CopyProblem::TooLarge(key) = problem else {
+        return None;
+    };
+    Some(match is_detailed {
         true => format!("{key:?} is too large for the room that is left."),
         false => "A file is too large; `roundel site list` names it.".to_owned(),
     })

@@ -5,13 +5,14 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use roundel_base::access::Scope;
+use roundel_base::health::Alert;
+use roundel_base::health::{Access, Table};
 use roundel_base::site::{
     CARRIER_NAT, CopyProblem, CopyStatus, NO_PUBLIC_ADDRESS, SITES_MAX, Share,
 };
 use roundel_base::text::counted;
 use roundel_base::time::Now;
-use roundel_service::health::problem::{Access, Table};
-use roundel_service::health::{Alert, Report};
+use roundel_service::health::Report;
 
 use super::Sites;
 use super::definition::{Definitions, Route, Site, SiteCopy};
@@ -241,7 +242,7 @@ impl SiteView<'_> {
             }
             _ => "has not used its invitation yet",
         };
-        let error = pairing.error.as_ref().or(pairing.error_elsewhere.as_ref());
+        let error = self.link_error();
         let cause = error.map(|error| format!(" ({error})")).unwrap_or_default();
         Some(format!(
             "Site {name} {state}{cause}. {}",
@@ -267,6 +268,10 @@ impl SiteView<'_> {
                  them, and that its address is still right (`roundel site set {name} --reach`)."
             ),
         }
+    }
+
+    fn link_error(&self) -> Option<&String> {
+        (self.pairing.error.as_ref()).or(self.pairing.error_elsewhere.as_ref())
     }
 
     /// The addresses of an invitation end with one on the internet.
@@ -348,8 +353,13 @@ impl SiteView<'_> {
         let (name, pairing) = (&self.site.name, self.pairing);
         let is_unlinked = self.now.time.since(pairing.unlinked_since()) >= UNLINKED_TIME_MAX;
         let lacks_link = is_unlinked && !pairing.is_linked() && self.site.is_paired();
-        let mut problems =
-            Vec::from_iter(lacks_link.then(|| SiteProblem::Unlinked(self.link_remedy())));
+        let unlinked = || {
+            SiteProblem::Unlinked(match self.link_error() {
+                Some(error) => format!("The last error: {error}. {}", self.link_remedy()),
+                None => self.link_remedy(),
+            })
+        };
+        let mut problems = Vec::from_iter(lacks_link.then(unlinked));
         for (progress, is_inbound) in pairing.progress.iter().zip([true, false]) {
             if !is_unlinked && progress.is_stalled(self.now.time) {
                 problems.push(SiteProblem::Stalled { is_inbound });
@@ -379,8 +389,9 @@ impl SiteView<'_> {
             let is_stale = (status.whole_at).map_or(self.is_long_known(), |at| {
                 self.is_older(at, INCOMPLETE_TIME_MAX)
             });
-            let changed_ms = status.problem.as_ref().and_then(CopyProblem::changed_ms);
-            problems.extend(changed_ms.map(|it| SiteProblem::Changed(share.clone(), it)));
+            if let Some(CopyProblem::Changed(time_ms)) = status.problem {
+                problems.push(SiteProblem::Changed(share.clone(), time_ms));
+            }
             let copy = CopyName::Remote(share.clone());
             problems.extend(incomplete(copy, &status, is_stale, |it| {
                 remote_problem(it, name, false)

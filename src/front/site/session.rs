@@ -20,7 +20,7 @@ use super::Sites;
 use super::definition::{Route, Site};
 use super::link::SiteLink;
 use crate::machine::link::Link;
-use crate::wire::{Address, Hello, VERSION, VERSION_HISTORY, VERSION_RING, settings_share};
+use crate::wire::{Address, Hello, settings_share};
 
 /// Interval at which the progress of copies, and changes of the ring, are sent to a site.
 const HELLO_INTERVAL: Duration = Duration::from_secs(10);
@@ -161,8 +161,6 @@ impl Sites<'_> {
             self.refresh_inventory().await;
         }
         let ((ring, boards), sites) = (self.own_ring().await?, self.definitions());
-        let peer = self.current_hello(site);
-        let takes_warnings = peer.is_some_and(|it| it.versions.contains(&VERSION_HISTORY));
         let kept = sites.kept_rings.get(&site.name);
         let obstacle = (kept.zip(link))
             .and_then(|(kept, link)| link.with_machine(|it| kept.obstacle(it.peer()?)));
@@ -189,9 +187,7 @@ impl Sites<'_> {
             let warning = copy
                 .bucket()
                 .and_then(|bucket| self.service.histories().first_warning(bucket));
-            let changed = warning
-                .filter(|_| takes_warnings)
-                .map(|warning| CopyProblem::changed(warning.time_ms));
+            let changed = warning.map(|warning| CopyProblem::Changed(warning.time_ms));
             let obstacle = obstacle
                 .clone()
                 .filter(|_| *copy.origin.share() == settings_share());
@@ -199,7 +195,7 @@ impl Sites<'_> {
             (copy.origin.share().clone(), status)
         });
         let mut hello = Hello {
-            versions: vec![VERSION, VERSION_HISTORY, VERSION_RING],
+            versions: crate::migrate::versions(),
             ring,
             boards,
             shares: site.shares.iter().cloned().chain(offered).collect(),
@@ -211,7 +207,7 @@ impl Sites<'_> {
             council: sites.councils.first().map(|it| it.id),
         };
         drop(tables);
-        hello.fit(link.is_some_and(|link| link.supports(VERSION_RING)));
+        hello.shorten_reasons();
         Ok(hello)
     }
 

@@ -75,7 +75,7 @@ impl Sites<'_> {
 
     async fn ask_for_report(&self, dest: Id) -> Option<BoardReport> {
         let request = Request {
-            method: "_get_sites".into(),
+            method: "get_sites".into(),
             params_text: Json::parse(r#"{"local":true}"#).ok(),
             id: Some(Json::NULL),
             granted: Some(Scope::Write),

@@ -1,11 +1,11 @@
 //! Identifies a client. With TLS it sends its password; without, it proves it by Digest.
 
+use roundel_base::health::Refusal;
 use roundel_base::rng::RngExt;
 use roundel_base::sync::lock;
 use roundel_security::hmac;
 use roundel_service::Service;
 use roundel_service::call::Denial;
-use roundel_service::health::problem::Refusal;
 use roundel_service::http::proxy;
 use roundel_service::stream::{StreamAnswer, StreamRequest};
 

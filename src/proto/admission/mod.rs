@@ -216,7 +216,3 @@ impl Admission {
         self.sessions.len()
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::RequestFields as Asked;

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use super::own::uses_own_keys;
 use super::{Board, Phase};
-use roundel_base::activity::{Activity, KeyCall, Wait};
+use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::{Call, CallError};
 use roundel_base::id::Id;
-use roundel_base::internal::InternalCall;
 use roundel_base::member::Standing;
 use roundel_base::pair::{Front, PairState};
 
@@ -18,14 +17,12 @@ const DECISION_TIME: Duration = Duration::from_secs(5);
 
 impl Board {
     /// Returns what this board does now.
-    #[doc(hidden)]
     pub fn activity(&self) -> Activity {
         let waits = || self.awaited().map(Activity::Waits);
         self.refusing().or_else(waits).unwrap_or(Activity::Serves)
     }
 
     /// Returns this board's part in serving the ring's name and address.
-    #[doc(hidden)]
     pub fn front(&self) -> Front {
         match (self.activity(), self.pair.front(&self.cx)) {
             (Activity::Out, _) => Front::Other,
@@ -95,9 +92,9 @@ fn is_allowed_when_out(call: &Call) -> bool {
             | Call::KeyState
             | Call::Pause
             | Call::AskIn
-            | Call::Check(InternalCall::Status)
-            | Call::Check(InternalCall::Key(
-                KeyCall::StartNewRing | KeyCall::Excluded | KeyCall::Close
-            ))
+            | Call::TestUplink
+            | Call::StartNewRing
+            | Call::Excluded
+            | Call::CloseRing
     )
 }

@@ -5,10 +5,8 @@ use super::bucket::{Form, check_mutation};
 use super::context::CallPurpose;
 use super::own::{reads_history_record, uses_own_keys};
 use super::rotation::Absence;
-use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::is_strong;
 use roundel_base::time::Now;
@@ -45,56 +43,48 @@ impl Board {
                 .files
                 .raise_ring(&mut self.cx, id, Some(Box::new(call))),
             Call::File(call) => self.call_file(id, call),
-            Call::Check(InternalCall::Resume) => {
+            Call::Resume => {
                 self.member.stop_waiting(&mut self.cx);
                 Ok(Some(Reply::Done))
             }
-            Call::Check(InternalCall::Replicas) => self.files.ask_usage(&mut self.cx, id, true),
-            Call::Check(InternalCall::Pair) => {
+            Call::Replicas => self.files.ask_usage(&mut self.cx, id, true),
+            Call::Pair => {
                 self.pair.advance(&mut self.cx);
-                Ok(Some(Reply::Check(InternalReply::Pair(self.cx.pair.state))))
+                Ok(Some(Reply::Pair(self.cx.pair.state)))
             }
-            Call::Check(InternalCall::Status) => {
-                self.uplink.on_status_request(&mut self.cx);
-                let status = Box::new(self.status());
-                Ok(Some(Reply::Check(InternalReply::Status(status))))
+            Call::TestUplink => {
+                self.uplink.test(&mut self.cx);
+                Ok(Some(Reply::Done))
             }
-            Call::Check(InternalCall::CarryOn) => {
-                self.pair.carry_on(&mut self.cx).map(|()| Some(Reply::Done))
-            }
-            Call::Check(InternalCall::DismissRemarks) => {
-                self.program.dismiss_remarks(&mut self.cx, id)
-            }
-            Call::Check(InternalCall::Claims { call, is_strict }) => {
-                self.call_claims(id, *call, is_strict)
-            }
-            Call::Check(InternalCall::Key(KeyCall::RotateNow)) => self.rotate(id, None, true),
-            Call::Check(InternalCall::Key(KeyCall::ConfirmAll)) => {
-                self.confirm(id, None, Absence::Fail)
-            }
-            Call::Check(InternalCall::Key(KeyCall::Close)) => {
+            Call::CarryOn => self.pair.carry_on(&mut self.cx).map(|()| Some(Reply::Done)),
+            Call::DismissRemarks => self.program.dismiss_remarks(&mut self.cx, id),
+            Call::Claims { call, is_strict } => self.call_claims(id, *call, is_strict),
+            Call::RotateNow => self.rotate(id, None, true),
+            Call::ConfirmAll => self.confirm(id, None, Absence::Fail),
+            Call::CloseRing => {
                 self.keys.close();
                 self.answer_when_stored(id);
                 Ok(None)
             }
-            Call::Check(InternalCall::Key(KeyCall::ResumePairing)) => {
+            Call::ResumePairing => {
                 self.keys.suspend_pairing(false);
                 Ok(Some(Reply::Done))
             }
-            Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => self.reset(id, false),
-            Call::Check(InternalCall::Key(KeyCall::Excluded)) => Ok(Some(Reply::Check(
-                InternalReply::Excluded(self.excluded_boards()),
-            ))),
-            Call::Check(InternalCall::Key(KeyCall::Outsiders)) => Ok(Some(Reply::Check(
-                InternalReply::Outsiders(self.list_outsiders()),
-            ))),
-            Call::Check(call) => self.integrity.handle_call(&mut self.cx, id, call),
+            Call::StartNewRing => self.reset(id, false),
+            Call::Excluded => Ok(Some(Reply::Excluded(self.excluded_boards()))),
+            Call::OtherRings => Ok(Some(Reply::OtherRings(self.list_other_rings()))),
+            Call::Survey(_)
+            | Call::ListAside(_)
+            | Call::Audit
+            | Call::Incomplete
+            | Call::Survivor => self.integrity.handle_call(&mut self.cx, id, call),
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
+            // In mode `partial`, no board knows all others, so all keys are ordinary ones.
             Call::Put { ref key, .. }
             | Call::Remove { ref key, .. }
             | Call::Get { ref key, .. }
-                if is_strong(key) && !self.strong.keys_are_ordinary(&self.cx) =>
+                if is_strong(key) && !self.cx.is_partial() =>
             {
                 let result = self.strong.handle_key_call(&mut self.cx, id, &call);
                 result.map(|()| None)
@@ -175,7 +165,7 @@ impl Board {
     }
 
     /// Handles a [`Call::Mutate`]. The first valid change of a merged value raises the ring,
-    /// because older releases would overwrite its replicas instead of joining them.
+    /// because format 2 has no merged values.
     fn call_mutate(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
         let cx = &mut self.cx;
         if let Call::Mutate { key, mutation, .. } = &call {

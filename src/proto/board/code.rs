@@ -70,7 +70,7 @@ impl Board {
         self.keys.codes.make(self.cx.now.time, code.clone());
         self.arm_code();
         for member in self.cx.online_peers() {
-            // A ring has one code at a time. Older releases ignore this.
+            // A ring has one code at a time.
             self.cx
                 .send(&member, &Message::Code(CodeStep::Refused { left: 0 }));
         }

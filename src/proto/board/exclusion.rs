@@ -79,7 +79,7 @@ impl Board {
     pub(super) fn awaits_acceptance(&self) -> bool {
         self.exclusions.refused_by.is_some_and(|(member, at)| {
             let is_cut_off = self.cx.is_member(&member) && self.cx.linked.is_empty();
-            is_cut_off && self.is_recent(at) && !self.asks_to_join()
+            is_cut_off && self.cx.is_recent(at) && !self.asks_to_join()
         })
     }
 
@@ -95,19 +95,13 @@ impl Board {
             && (hello.cluster.as_ref()).is_none_or(|ring| self.cx.is_own_ring(&ring.id))
     }
 
-    /// A board that is limited to an old protocol behaves like that release.
-    fn has_refusals(&self) -> bool {
-        self.cx
-            .protocols
-            .contains(&crate::session::VERSION_INTEGRITY)
-    }
-
     /// Returns what a board that is not admitted is told.
     pub(super) fn refusal_for(&self, id: &Id) -> Option<Refusal> {
-        (self.knows_board(id) && self.has_refusals()).then(|| match self.keys.is_revoked(id) {
-            true => Refusal::Revoked,
-            false => Refusal::NotAdmitted,
-        })
+        self.knows_board(id)
+            .then(|| match self.keys.is_revoked(id) {
+                true => Refusal::Revoked,
+                false => Refusal::NotAdmitted,
+            })
     }
 
     /// Returns whether a board's refusals count. To remove all members does not silence them, but
@@ -115,7 +109,6 @@ impl Board {
     pub(super) fn believes(&self, signer: &Id) -> bool {
         let is_former = self.cx.is_alone() && !self.keys.is_unknown(signer);
         (self.cx.is_member(signer) || is_former)
-            && self.has_refusals()
             && self.knows_board(signer)
             && !self.keys.is_revoked(signer)
     }
@@ -174,7 +167,7 @@ impl Board {
     }
 
     fn recent_attempts(&self, id: &Id) -> Option<&Attempts> {
-        (self.exclusions.attempts.get(id)).filter(|it| self.is_recent(it.last))
+        (self.exclusions.attempts.get(id)).filter(|it| self.cx.is_recent(it.last))
     }
 
     fn is_running_outside(&self, id: &Id) -> bool {

@@ -5,16 +5,16 @@ use std::cell::Cell;
 
 use super::Board;
 use super::context::Phase;
-use super::file::Format;
 use super::link::session::LinkSession;
 use super::link::{LinkEvent, Received, State};
 use super::outbox::LinkId;
 use crate::keyring::Admission;
 use crate::session::link::LinkKeys;
 use crate::session::{
-    self, AuthenticatedPeer, Handshake, HandshakeContext, HandshakeError, Step, VERSION_ENCRYPTED,
+    self, AuthenticatedPeer, Format, Handshake, HandshakeContext, HandshakeError, Step,
 };
 use roundel_base::endpoint::{SocketAddr, with_port};
+use roundel_base::health;
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 use roundel_base::time::{Now, WallTime};
@@ -47,28 +47,12 @@ impl Board {
 
     /// Records that the running image is no longer on trial, so that the board may be raised.
     pub fn handle_trial_end(&mut self) {
-        let protocols = &mut self.cx.protocols;
-        protocols.extend([session::VERSION_RAISED, session::VERSION_HISTORY]);
-        protocols.sort_unstable();
-        protocols.dedup();
+        self.cx.is_on_trial = false;
     }
 
-    fn listed_protocols(&self) -> Vec<u8> {
-        let mut protocols = self.cx.protocols.clone();
-        if self.cx.files.is_raised {
-            let first = match self.cx.files.has_history {
-                true => session::VERSION_HISTORY,
-                false => session::VERSION_RAISED,
-            };
-            protocols.retain(|it| *it > session::VERSION_RAISED && *it != first);
-            protocols.insert(0, first);
-        }
-        protocols
-    }
-
-    fn new_handshake(&mut self, wanted: Option<&Id>) -> Handshake {
-        Handshake::new(Hello {
-            versions: self.listed_protocols(),
+    pub(super) fn new_handshake(&mut self, wanted: Option<&Id>) -> Handshake {
+        let hello = Hello {
+            versions: session::versions(self.cx.formats(), self.cx.has_aes_instructions),
             nonce: self.cx.rng.random(),
             public_key: self.signer.public_key().to_vec(),
             cluster_name: self.cx.settings.cluster_name.clone(),
@@ -89,8 +73,8 @@ impl Board {
             share: self.keys.secret().share(),
             door: self.pairing_state_for(wanted),
             contact: self.cx.my_contact(),
-        })
-        .with_secret(self.keys.secret().clone())
+        };
+        Handshake::new(hello, self.keys.secret().clone())
     }
 
     fn start_handshake(&mut self, id: LinkId) {
@@ -161,19 +145,15 @@ impl Board {
                 keyring: self.keys.keyring(),
                 admits: &|hello, key| {
                     grounds.set(self.admission(hello, key, pairing_state));
-                    grounds.get().is_some_and(|how| match how {
-                        Admission::Code => has_room,
-                        _ => !self.needs_acceptance(hello, how),
-                    })
+                    (grounds.get()).is_some_and(|how| how != Admission::Code || has_room)
                 },
             },
         );
-        let grounds = grounds.get();
-        if has_room && grounds == Some(Admission::Code) {
+        if has_room && grounds.get() == Some(Admission::Code) {
             self.note_code_link(id);
         }
         if let (Err(error), Some(hello)) = (&step, &hello)
-            && let Some(refusal) = self.turn_down(&mut handshake, hello, remote, error, grounds)
+            && let Some(refusal) = self.turn_down(&mut handshake, hello, remote, error)
         {
             step = Ok(Step::Send(Box::new(refusal)));
         }
@@ -184,41 +164,36 @@ impl Board {
         if is_probe && is_other {
             self.member.rule_out_clone_at(&mut self.cx, remote);
         }
-        // Without our acknowledgement an older board sends no values in the clear. Its own
-        // acknowledgement still arrives and authenticates it.
-        if step.is_err() || !hello.is_some_and(|hello| self.refuses_as_unencrypted(&hello)) {
-            self.apply_handshake_step(id, step);
-        }
+        self.apply_handshake_step(id, step);
     }
 
     /// Records the hello of a board that is not admitted. Returns the refusal to send, if any.
-    /// `grounds` are those on which its keys would admit it.
     fn turn_down(
         &mut self,
         handshake: &mut Handshake,
         hello: &Hello,
         remote: SocketAddr,
         error: &HandshakeError,
-        grounds: Option<Admission>,
     ) -> Option<Message> {
         let id = hello.contact.id;
-        let is_own_cluster = hello.cluster_name == self.cx.settings.cluster_name;
         match error {
             HandshakeError::Key if !self.is_out() => {
                 let endpoint = with_port(remote, hello.contact.endpoint.port());
-                let is_held = grounds.is_some_and(|how| self.needs_acceptance(hello, how));
-                match is_held || self.may_return(hello) {
+                match self.may_return(hello) {
                     true => self.keys.list_as_waiting(self.cx.now.time, hello, endpoint),
                     false => self
                         .keys
                         .record_join_request(self.cx.now.time, hello, endpoint),
                 }
-                self.note_refused_release(hello);
             }
-            // An older board hangs up before it proves anything, so its name is not verified.
-            HandshakeError::Versions { .. } if self.cx.files.is_raised && is_own_cluster => {
-                self.files
-                    .note_unready(&self.cx, hello.contact.name.clone());
+            HandshakeError::Release { .. } => {
+                self.note_refused_release(hello);
+                return None;
+            }
+            // The link ends before the board proves anything, so its name is not verified.
+            HandshakeError::Format if self.cx.format() > Format::of(hello) => {
+                let board = health::Board::new(id, Some(hello.contact.name.as_str()));
+                self.files.note_unready(&self.cx, board);
                 return None;
             }
             _ => return None,
@@ -287,7 +262,6 @@ impl Board {
         };
         let endpoint = with_port(link.remote, hello.contact.endpoint.port());
         let pairing_state = handshake.mine().door;
-        let can_encrypt = handshake.is_common(&hello, VERSION_ENCRYPTED);
         // A clone needs the current key before it gives up the identity that entitles it to that.
         let lacks_key = peer == self.cx.me && handshake.mine().kids.first() != hello.kids.first();
         let keys = keys.filter(|_| !lacks_key);
@@ -297,17 +271,13 @@ impl Board {
             // The keyring has changed since the peer's hello.
             return self.links.drop_link(&mut self.cx, id, true);
         };
-        if self.refuses_as_unencrypted(&hello) {
-            self.note_unencrypted(&hello);
-            return self.links.drop_link(&mut self.cx, id, true);
-        }
         if admission == Admission::Member && self.keys.is_accepted(&peer) && self.may_return(&hello)
         {
             self.keys.readmit(&peer);
         }
-        self.note_arrival(&hello, admission);
+        self.cx.too_old.forget(&peer);
         let up = keys.is_some();
-        if up && session::is_raised(&hello.versions) && !self.follow_raised(&hello) {
+        if up && Format::of(&hello) > Format::Keys && !self.follow_raised(&hello) {
             return self.links.drop_link(&mut self.cx, id, true);
         }
         if let Some(link) = self.links.links.get_mut(&id) {
@@ -325,7 +295,6 @@ impl Board {
                 revoked: 0,
                 endpoint,
                 credential: None,
-                can_encrypt,
                 is_same_ring: (hello.cluster.as_ref())
                     .is_some_and(|it| self.cx.is_own_ring(&it.id)),
                 is_confirmed: hello.door == PairingState::Shut,
@@ -341,23 +310,15 @@ impl Board {
     }
 
     /// Raises this board because a peer is raised. Returns whether it could.
-    ///
-    /// A single board that was not raised has no sites and no council. The peer's ring may have
-    /// both, and they depend on its id, so it must survive a merge that is decided by ids.
     fn follow_raised(&mut self, hello: &Hello) -> bool {
         let (mine, theirs) = (self.cx.ring_id(), hello.cluster.as_ref().map(|it| it.id));
-        let format = match session::has_history(&hello.versions) {
-            true => Format::History,
-            false => Format::Files,
-        };
-        let yields = !self.cx.files.is_raised && self.cx.is_alone() && mine < theirs;
-        let yields = yields && !hello.contact.lists_protocol(session::VERSION_IMPORT);
+        let format = Format::of(hello);
         let is_new = self.cx.phase == Phase::Alone && !format.is_reached(&self.cx);
         let is_same_ring = theirs.is_some() && mine == theirs;
         // A member that has merged into a raised ring could never answer this ring's probe.
         let is_member = is_same_ring || self.cx.is_member(&hello.contact.id);
         let has_followed = self.files.follow(&mut self.cx, format, is_member);
-        if (yields || is_new && theirs.is_some()) && has_followed {
+        if is_new && theirs.is_some() && has_followed {
             self.member.expect_reconnect(&mut self.cx);
         }
         has_followed
@@ -402,9 +363,7 @@ impl Board {
         if !self.cx.is_future(hello.high_water) {
             self.cx.clock.observe_high_water(hello.high_water);
         }
-        let is_confirmed = self.keys.is_confirmed();
-        self.member
-            .on_peer_up(&mut self.cx, remote, hello, is_confirmed);
+        self.member.on_peer_up(&mut self.cx, remote, hello);
         self.pair.on_reachable(&mut self.cx, &peer);
     }
 

@@ -70,7 +70,6 @@ pub(super) struct Identity {
 impl Board {
     /// Sets a digest of the hardware on which this board runs, which tells an SD card from its
     /// clone.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_hardware(mut self, hardware: Id) -> Self {
         self.identity.hardware = Some(hardware);

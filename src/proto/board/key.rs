@@ -154,7 +154,6 @@ impl Board {
     }
 
     /// Like [`Board::seal`], without copying the block of a file.
-    #[doc(hidden)]
     pub fn seal_owned(&mut self, to: Route, bytes: Bytes) -> Option<Bytes> {
         match to {
             Route::Link(id) => {
@@ -293,7 +292,7 @@ impl Board {
             return;
         }
         let pairs = (self.links.session(id)).is_some_and(|it| it.admission == Admission::Window);
-        let weight = match pairs && self.cx.imports_data() {
+        let weight = match pairs {
             true => match self.weight_for_offer(id) {
                 None => return,
                 weight => weight,

@@ -3,7 +3,6 @@
 use super::Board;
 use super::call::{FORWARDED_BYTES_MAX, FinishedCall};
 use super::context::{CallPurpose, DataEvent, PeerPage, Phase};
-use super::file::Format;
 use super::link::is_routable;
 use roundel_base::call::{CallError, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
@@ -149,15 +148,6 @@ impl Board {
     fn on_frame_refused(&mut self, from: Id, kind: u8, text: &str) {
         tracing::debug!(peer = %from.short(), kind, text, "frame refused by its receiver");
         self.cx.counters.count("frames_refused");
-        if kind == Message::STRONG {
-            self.strong.handle_unsupported(&mut self.cx, from);
-        }
-        if kind == Message::FILE {
-            self.files.on_unready(&mut self.cx, from, Format::Files);
-        }
-        if kind == Message::PROGRAM {
-            self.program.refused_by(&mut self.cx, from);
-        }
     }
 
     fn handle_program_message(&mut self, from: Id, message: Program) {
@@ -286,11 +276,10 @@ impl Board {
             RingCall::Roster { state, digest } => {
                 self.member
                     .handle_roster(&mut self.cx, &from, &state, digest, false);
-                match self.member.roster_if_different(
-                    &self.cx,
-                    digest,
-                    Some((&from, &state.cluster)),
-                ) {
+                match self
+                    .member
+                    .roster_if_different(&self.cx, digest, Some(&state.cluster))
+                {
                     // The sender expects this board to join it, and must learn why it does not.
                     RingReply::Same if !self.cx.is_member(&from) => {
                         let refusal = self.links.refuse_unreached(&self.cx, &from);
@@ -302,7 +291,7 @@ impl Board {
             RingCall::Digest(digest) => {
                 // The sender may wait for the weight of this ring, and must learn why none comes.
                 let refusal = self.links.refuse_unreached(&self.cx, &from);
-                let is_waiting = !self.cx.is_member(&from) && self.cx.compares_weights(&from);
+                let is_waiting = !self.cx.is_member(&from) && !self.cx.is_partial();
                 (refusal.filter(|_| is_waiting))
                     .unwrap_or_else(|| self.member.roster_if_different(&self.cx, digest, None))
             }
@@ -414,7 +403,7 @@ impl Board {
         self.repair.on_handoff_peer_failed(&mut self.cx, peer);
         self.bucket.on_peer_failed(&mut self.cx, peer, may_resend);
         self.strong.handle_offline(&mut self.cx, peer);
-        self.program.on_peer_failed(&mut self.cx, peer);
+        self.program.on_peer_failed(peer);
         self.files.on_peer_failed(&mut self.cx, peer);
         self.integrity.on_peer_failed(&mut self.cx, peer);
     }

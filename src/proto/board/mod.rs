@@ -30,8 +30,8 @@
 //! `rotation`, `owner`, `privacy`, `fingerprint` and `waiting` manage the cluster keys, pairing and
 //! access. `exclusion` handles former boards, and `activity` says what this board does now.
 //! `uplink` tells a lost connection from lost peers.
-//! `weight` decides which of two rings stays, and `outsider` handles rings that stay apart and
-//! boards of earlier releases. `routing`, `pointers` and `walk` maintain the ring pointers.
+//! `weight` decides which of two rings stays, `outsider` handles rings that stay apart, and
+//! `release` boards that are too old. `routing`, `pointers` and `walk` maintain the ring pointers.
 //! `overview` builds the status report, and `outbox` holds the output queues, which `output`
 //! drains.
 //!
@@ -58,6 +58,7 @@ mod link;
 mod member;
 mod pair;
 mod program;
+mod release;
 mod repair;
 mod schedule;
 mod strong;
@@ -106,12 +107,10 @@ use bytes::Bytes;
 
 pub use self::context::Settings;
 use self::context::{BOOTSTRAP_PERIOD, CallPurpose, Context, DataEvent, Phase, Timer};
-#[doc(hidden)]
 pub use self::integrity::{has_all_records, reports_loss};
 pub use self::link::LinkEvent;
 pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Route, Transmit};
 pub use self::strong::DryRun;
-#[doc(hidden)]
 pub use self::strong::stored_strong_keys;
 use crate::clock::hybrid::Hybrid;
 use crate::fingerprint::Fingerprint;
@@ -228,13 +227,17 @@ impl Board {
         }
     }
 
-    /// Sets the protocol numbers that the board lists in its hello; see [`protocols`]. The default
-    /// suits a processor without AES instructions.
-    ///
-    /// [`protocols`]: crate::session::protocols
+    /// Sets whether the processor has AES instructions, which the links then use.
     #[must_use]
-    pub fn with_protocols(mut self, protocols: Vec<u8>) -> Self {
-        self.cx.protocols = protocols;
+    pub fn with_aes_instructions(mut self, has_them: bool) -> Self {
+        self.cx.has_aes_instructions = has_them;
+        self
+    }
+
+    /// Keeps the store in its format until [`Board::handle_trial_end`].
+    #[must_use]
+    pub fn on_trial(mut self) -> Self {
+        self.cx.is_on_trial = true;
         self
     }
 
@@ -485,7 +488,6 @@ impl Board {
     }
 
     /// Sets whether the wall clock is only a guess. If so, returns the other boards' time.
-    #[doc(hidden)]
     pub fn handle_clock(&mut self, now: Now, is_guessed: bool) -> Option<WallTime> {
         (self.cx.now, self.cx.is_clock_guessed) = (now, is_guessed);
         self.cx.borrowed_wall()
@@ -598,6 +600,3 @@ impl Board {
         }
     }
 }
-
-#[doc(hidden)]
-pub use self::strong::DryRun as Rehearsal;

@@ -139,7 +139,7 @@ impl Board {
             Notice::YieldCredential => self.yield_credential(),
             Notice::GossipWith(id) => {
                 self.gossip_credential(&id);
-                self.program.gossip_with(&mut self.cx, &id);
+                self.program.compare_with(&mut self.cx, &id);
             }
             Notice::OtherRing(id, ring) => self.compare_weights(id, ring, None),
             Notice::RingChanged => self.program.prepare_for_ring(&mut self.cx),

@@ -89,6 +89,4 @@ impl Board {
             .flatten()
             .min()
     }
-
-    roundel_base::renamed! { poll_incident => poll_misfire(&mut Self) -> Option<Misfire>; }
 }

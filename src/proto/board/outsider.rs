@@ -5,24 +5,18 @@
 //! a bounded rate, and reports the other ring. Both sides derive their advice from the same two
 //! hellos, so that they are never both told to give up their keys.
 //!
-//! A board without protocol 10 would bring its removals along, and replace files. If it has data,
-//! it therefore waits to be accepted, even where a key or pairing would admit it.
-//!
 //! A hello is not authenticated, so it causes a report or a refusal, and never an admission.
 //! Nothing here is stored.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Board, Phase};
-use crate::keyring::Admission;
-use crate::session::{self, VERSION_IMPORT, VERSION_INTEGRITY};
+use crate::session::Format;
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::hint::Hint;
 use roundel_base::id::Id;
-use roundel_base::limit;
 use roundel_base::member::ClusterId;
-use roundel_base::outsider::{MergeStep, OtherRing, Outsiders};
+use roundel_base::outsider::{MergeStep, OtherRing};
 use roundel_base::time::Time;
 use roundel_wire::peer::{Hello, PairingState};
 
@@ -51,37 +45,21 @@ struct Sighting {
     at: Time,
 }
 
-/// A board of an earlier release whose link was admitted. It may not be a member yet.
-#[derive(Debug)]
-struct Arrival {
-    board: Id,
-    ring: Option<ClusterId>,
-    at: Time,
-}
-
 /// The state about boards outside the ring.
 #[derive(Debug, Default)]
 pub(super) struct OutsiderState {
     /// The time of each board's first hint, or of its last probe.
     probes: Vec<(Id, Time)>,
     sightings: Vec<Sighting>,
-    /// Oldest first.
-    arrivals: Vec<Arrival>,
-    /// The boards with a join request that run an earlier release and bring data.
-    older: BTreeSet<Id>,
 }
 
 fn shows_data(hello: &Hello) -> bool {
-    hello.high_water.0 > 0 || session::is_raised(&hello.versions)
+    hello.high_water.0 > 0 || Format::of(hello) > Format::Keys
 }
 
 /// See `Board::identity_rank`.
 fn has_several_boards(hello: &Hello) -> bool {
     hello.established_ms & 1 == 1
-}
-
-fn is_older_with_data(hello: &Hello) -> bool {
-    shows_data(hello) && !hello.contact.lists_protocol(VERSION_IMPORT)
 }
 
 impl Board {
@@ -94,7 +72,7 @@ impl Board {
             return;
         }
         let mut probes = std::mem::take(&mut self.outsiders.probes);
-        probes.retain(|(_, at)| self.is_recent(*at));
+        probes.retain(|(_, at)| self.cx.is_recent(*at));
         match probes.iter().position(|it| it.0 == id) {
             Some(index) if now.since(probes[index].1) >= PROBE_PERIOD => {
                 probes[index].1 = now;
@@ -110,7 +88,7 @@ impl Board {
     pub(super) fn note_other_ring(&mut self, hello: &Hello, endpoint: SocketAddr) {
         let (board, ring) = (hello.contact.id, self.other_ring_of(hello));
         let mut sightings = std::mem::take(&mut self.outsiders.sightings);
-        sightings.retain(|it| it.board != board && self.is_recent(it.at));
+        sightings.retain(|it| it.board != board && self.cx.is_recent(it.at));
         if let Some(ring) = ring {
             self.keys.withdraw_request(&board);
             // The lowest id stands for its ring, so that all members name the same board.
@@ -134,7 +112,7 @@ impl Board {
 
     /// Returns the ring of a hello's sender, if it keeps apart from this one. Present and former
     /// members have reports of their own.
-    fn other_ring_of(&self, hello: &Hello) -> Option<ClusterId> {
+    pub(super) fn other_ring_of(&self, hello: &Hello) -> Option<ClusterId> {
         let (id, ring) = (&hello.contact.id, hello.cluster.as_ref()?.id);
         let is_apart = hello.cluster_name == self.cx.settings.cluster_name
             && matches!(hello.door, PairingState::Closed | PairingState::Shut)
@@ -157,15 +135,14 @@ impl Board {
         self.outsiders
             .sightings
             .iter()
-            .filter(move |it| is_apart && self.is_recent(it.at) && !self.cx.is_member(&it.board))
+            .filter(move |it| is_apart && self.cx.is_recent(it.at) && !self.cx.is_member(&it.board))
     }
 
     pub(super) fn other_ring_count(&self) -> usize {
         self.other_rings().count()
     }
 
-    /// Lists the other rings, and the waiting boards that need a warning.
-    pub(super) fn list_outsiders(&self) -> Outsiders {
+    pub(super) fn list_other_rings(&self) -> Vec<OtherRing> {
         let describe = |it: &Sighting| OtherRing {
             ring: it.ring,
             board: it.board,
@@ -173,11 +150,7 @@ impl Board {
             endpoint: it.endpoint,
             step: self.merge_step(it.size),
         };
-        let waiting = self.waiting_boards().map(|it| *it.0);
-        Outsiders {
-            rings: self.other_rings().map(describe).collect(),
-            older: Vec::from_iter(waiting.filter(|id| self.outsiders.older.contains(id))),
-        }
+        self.other_rings().map(describe).collect()
     }
 
     fn merge_step(&self, theirs: RingSize) -> MergeStep {
@@ -201,65 +174,5 @@ impl Board {
     /// Returns what [`shows_data`] finds in this board's hello.
     fn has_data(&self) -> bool {
         self.cx.clock.high_water().0 > 0 || self.cx.files.is_raised
-    }
-
-    /// Returns whether a hello comes from a board of an earlier release that is new to this ring,
-    /// and has data.
-    fn brings_unsafe_data(&self, hello: &Hello) -> bool {
-        let id = &hello.contact.id;
-        let is_ours = match &hello.cluster {
-            Some(ring) => self.cx.is_own_ring(&ring.id) || self.cx.is_member(id),
-            // A former member without a ring has set its records aside.
-            None => self.cx.roster_entry(id).is_some(),
-        };
-        !is_ours && is_older_with_data(hello)
-    }
-
-    /// Returns whether a board that would be admitted on these grounds must be accepted first.
-    pub(super) fn needs_acceptance(&self, hello: &Hello, how: Admission) -> bool {
-        let (id, ring) = (hello.contact.id, hello.cluster.as_ref().map(|it| it.id));
-        // The first link gives a blank board this ring's timestamp and storage format, and ends an
-        // acceptance. The rest of its ring follows it in any case.
-        let is_arriving = |it: &Arrival| {
-            self.is_recent(it.at) && (it.board == id || ring.is_some() && it.ring == ring)
-        };
-        matches!(how, Admission::Member | Admission::Window)
-            && self.brings_unsafe_data(hello)
-            && self.cx.phase == Phase::Joined
-            && self.has_data()
-            && !self.keys.is_open()
-            // This board joins that ring instead (`member/merge`).
-            && !(has_several_boards(hello) && self.cx.is_alone() && !self.keys.is_confirmed())
-            // A board that is limited to an old protocol behaves like that release.
-            && self.cx.protocols.contains(&VERSION_INTEGRITY)
-            && !self.keys.is_accepted(&id)
-            && !self.outsiders.arrivals.iter().any(is_arriving)
-    }
-
-    /// Records the admission of an authenticated board, so that its later links are admitted too.
-    pub(super) fn note_arrival(&mut self, hello: &Hello, how: Admission) {
-        let board = hello.contact.id;
-        let is_new = !self.cx.is_member(&board) && how != Admission::Code;
-        if is_new && !hello.contact.lists_protocol(VERSION_IMPORT) {
-            let arrivals = &mut self.outsiders.arrivals;
-            arrivals.retain(|it| it.board != board);
-            if arrivals.len() >= limit::ACCEPTED_MAX {
-                arrivals.remove(0);
-            }
-            arrivals.push(Arrival {
-                board,
-                ring: hello.cluster.as_ref().map(|it| it.id),
-                at: self.cx.now.time,
-            });
-        }
-    }
-
-    /// Records whether a board that was refused needs the warning about earlier releases.
-    pub(super) fn note_refused_release(&mut self, hello: &Hello) {
-        let (id, is_older) = (hello.contact.id, is_older_with_data(hello));
-        let older = &mut self.outsiders.older;
-        older.insert(id);
-        let is_listed = |id: &Id| self.keys.join_requests().any(|it| it.0 == id);
-        older.retain(|it| (*it != id || is_older) && is_listed(it));
     }
 }

@@ -3,12 +3,10 @@
 use super::{Board, Phase};
 use crate::consensus::Log;
 use crate::consensus::state::State;
-use roundel_base::call::{
-    EVERY_ITEM, Health, HealthProblem, MemberView, NodeState, Overview, Reply, Risk,
-};
+use roundel_base::call::{EVERY_ITEM, Health, MemberView, NodeState, Overview, Reply, Risk};
+use roundel_base::health::{self, Disk, Membership, Offline, Outage, Problem};
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
-use roundel_base::status::BoardStatus;
 
 impl Board {
     /// Returns this board's log of the strong keys and the state to which it is applied, if it has
@@ -18,7 +16,6 @@ impl Board {
     }
 
     /// Returns the time until which calls wait for disks that may have been asleep.
-    #[doc(hidden)]
     pub fn disks_awake_at(&self) -> roundel_base::time::Time {
         self.cx.spin_up.awake_at()
     }
@@ -53,7 +50,6 @@ impl Board {
         counters.push(("link_bytes_waiting", self.links.waiting_bytes() as u64));
         counters.push(("marks_refused", self.fingerprint.refused()));
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
-        counters.extend(self.status().counters());
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,
@@ -66,7 +62,12 @@ impl Board {
             uptime: self.cx.now.time.since(self.cx.started),
             members,
             is_private: self.keys.is_private(),
-            outdated: self.outdated(),
+            activity: self.activity(),
+            pair: self.cx.pair.state,
+            router_misses: self.pair.router_misses(&self.cx),
+            uplink: self.uplink.status(self.cx.now.time),
+            admission: self.admission_status(),
+            revoked_count: self.keys.revoked().count(),
             fingerprint: self.fingerprint_view(),
             settled,
             successors,
@@ -75,22 +76,6 @@ impl Board {
             strong: self.strong.voters_view(&self.cx),
             counters,
         }))
-    }
-
-    pub(super) fn status(&self) -> BoardStatus {
-        BoardStatus {
-            activity: self.activity(),
-            pair: self.cx.pair.state,
-            router_misses: self.pair.router_misses(&self.cx),
-            admission: self.admission_status(),
-            revoked_count: self.keys.revoked().count(),
-            uplink: self.uplink.status(self.cx.now.time),
-            kept_bytes: self.integrity.kept_bytes(&self.cx),
-            has_broken_repository: self.integrity.has_broken_repository(),
-            has_foreign_store: self.integrity.has_foreign_store(&self.cx),
-            is_disk_slow: self.integrity.is_disk_slow(),
-            wear_count: self.integrity.wear_count(),
-        }
     }
 
     fn member_view(&self, id: &Id, standing: Standing) -> MemberView {
@@ -129,19 +114,22 @@ impl Board {
         }
     }
 
-    fn phase_problems(&self) -> Vec<HealthProblem> {
+    fn phase_problems(&self) -> Vec<Problem> {
         match &self.cx.phase {
-            Phase::Failed(reason) => vec![HealthProblem::StoreUnusable(reason.clone())],
+            Phase::Failed(reason) => vec![Disk::StoreUnusable(reason.clone()).into()],
             Phase::Alone if self.cx.is_diskless() => self.member.waiting_problems(),
-            Phase::Alone if self.member.membership.is_quarantined() => vec![HealthProblem::InDoubt],
+            Phase::Alone if self.member.membership.is_quarantined() => {
+                vec![Membership::Quarantined.into()]
+            }
             Phase::Alone => vec![
                 self.member
                     .awaited_ring(&self.cx)
-                    .unwrap_or(HealthProblem::NoRing),
+                    .unwrap_or(Membership::NoRing)
+                    .into(),
             ],
             Phase::Departed => {
-                let handed_over = self.cx.has_handed_off();
-                vec![HealthProblem::Left { handed_over }]
+                let has_handed_over = self.cx.has_handed_off();
+                vec![Membership::Left { has_handed_over }.into()]
             }
             Phase::Starting | Phase::Joined => vec![],
         }
@@ -151,73 +139,75 @@ impl Board {
     fn health(&self, members: &[MemberView], settled: bool) -> Health {
         let now = self.cx.now;
         let (handover_pending, under_replicated) = self.repair.handoff.pending();
-        let offline_boards: Vec<String> = members
-            .iter()
-            .filter(|m| !m.alive)
-            .map(|m| self.cx.name_of(&m.id))
-            .collect();
         let mut problems = self.phase_problems();
-        if !offline_boards.is_empty() {
-            let offline = members.iter().filter(|m| !m.alive);
-            problems.push(HealthProblem::Absent {
-                names: offline_boards,
-                alone: self.cx.may_write_alone(),
-                giving_up: offline
-                    .filter_map(|m| m.giving_up)
-                    .min_by_key(|it| it.after),
-                holders: members
-                    .iter()
-                    .filter(|m| m.standing.is_storage_member())
-                    .count(),
-            });
-        }
+        problems.extend(self.release_problem());
+        problems.extend(self.outages(members));
         problems.extend(self.integrity.problems(&self.cx));
         problems.extend(self.replaced(members));
         problems.extend(self.strong.problems(&self.cx));
-        problems.extend(self.program.problem(&self.cx));
-        problems.extend(self.program.certificate_problem(&self.cx));
         problems.extend(self.scheduler.problems(now));
         problems.extend(self.member.diskless_problems(&self.cx, members));
         problems.extend(self.links.unreachable_problems(&self.cx));
-        problems.extend(self.unencrypted_problem());
         problems.extend(self.files.problem(&self.cx));
         let refused = self.member.membership.recent_refusal(now.time);
         let refused = refused.filter(|_| !self.cx.is_diskless());
-        problems.extend(refused.map(|reason| HealthProblem::NotAdmitted(reason.to_owned())));
+        problems.extend(refused.map(|reason| Membership::NotAdmitted(reason.to_owned()).into()));
         let roster = self.cx.counters.roster_problem.clone();
-        problems.extend(roster.map(HealthProblem::RosterNotStored));
+        problems.extend(roster.map(|it| Disk::RosterNotSaved(it).into()));
         let keys = self.key_store.problem().map(ToString::to_string);
-        problems.extend(keys.map(HealthProblem::KeysNotStored));
+        problems.extend(keys.map(|it| Disk::KeysNotSaved(it).into()));
         let mut health = Health {
-            items: 0,
-            tombstones: 0,
-            tree_digest: 0,
             handover_pending,
             under_replicated,
             filling: self.resyncing(),
             risk: self.risk(members, settled),
-            troubles: problems,
+            problems,
             store: match self.cx.is_diskless() {
                 true => "diskless".to_owned(),
                 false => String::new(),
             },
+            kept_bytes: self.integrity.kept_bytes(&self.cx),
+            has_broken_repository: self.integrity.has_broken_repository(),
+            has_foreign_store: self.integrity.has_foreign_store(&self.cx),
+            is_disk_slow: self.integrity.is_disk_slow(),
+            wear_count: self.integrity.wear_count(),
+            ..Health::default()
         };
         health.note_lacking();
         health
     }
 
+    /// Returns a problem for each offline member. The service adds what it stops.
+    fn outages(&self, members: &[MemberView]) -> Vec<Problem> {
+        let offline = Vec::from_iter(members.iter().filter(|m| !m.alive));
+        let holders = members
+            .iter()
+            .filter(|m| m.standing.is_storage_member())
+            .count();
+        let removals = offline.iter().filter_map(|m| m.giving_up);
+        let stalled =
+            (removals.min_by_key(|it| it.after)).filter(|it| it.present < it.needed && holders > 2);
+        let outage = |member: &&MemberView| Offline {
+            board: health::Board::of(member),
+            stores_data: member.standing.is_storage_member(),
+            is_minority: offline.len() * 2 <= holders,
+            leaves_one: self.cx.may_write_alone(),
+            votes: stalled.map(|it| [it.present, holders, it.needed]),
+            ..Offline::default()
+        };
+        Vec::from_iter(offline.iter().map(|it| Outage::Offline(outage(it)).into()))
+    }
+
     /// Returns the offline members at whose addresses other boards answer. A board that starts
     /// without its disk looks like that.
-    fn replaced(&self, members: &[MemberView]) -> Vec<HealthProblem> {
+    fn replaced(&self, members: &[MemberView]) -> Vec<Problem> {
         let stores = |it: &&MemberView| it.standing.is_storage_member() && it.endpoint.is_some();
         let offline = members.iter().filter(stores).filter(|it| !it.alive);
         let replaced = offline.filter_map(|old| {
             let mut online = members.iter().filter(stores).filter(|it| it.alive);
             let new = online.find(|it| it.endpoint == old.endpoint)?;
-            Some(HealthProblem::Replaced {
-                old: self.cx.name_of(&old.id),
-                new: self.cx.name_of(&new.id),
-            })
+            let [old, new] = [old, new].map(health::Board::of);
+            Some(Outage::Replaced { old, new }.into())
         });
         replaced.collect()
     }

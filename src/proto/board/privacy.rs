@@ -1,12 +1,11 @@
 //! The ring-wide setting "private": how the owner changes it and how it reaches every board.
 //!
 //! The setting is a last-writer-wins register ([`Privacy`]) in the keyring file. A board sends it
-//! first on every encrypted link, so a new member has it before it receives any value. The board
+//! first on every link, so a new member has it before it receives any value. The board
 //! sends it again when it changes and once it is stored. A ring that never changed the setting
 //! sends nothing.
 //!
-//! A private board closes its unencrypted links and refuses new ones (`hello.rs`). The service
-//! enforces the rules for clients.
+//! The service enforces the rules for clients.
 //!
 //! The keyring file holds the setting so that it applies before the store opens, and before the
 //! first request is served.
@@ -16,18 +15,14 @@ use std::time::Duration;
 
 use super::outbox::LinkId;
 use super::{Board, Timer};
-use crate::session::VERSION_ENCRYPTED;
-use roundel_base::call::{CallError, CallId, HealthProblem, Rejection, Reply};
-use roundel_base::endpoint::Name;
+use roundel_base::call::{CallError, CallId, Rejection, Reply};
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
 use roundel_base::time::Time;
-use roundel_wire::peer::{Hello, Message};
+use roundel_wire::peer::Message;
 
 /// Online members have this long to acknowledge a change before the caller is answered.
 const ACKNOWLEDGE_TIME_MAX: Duration = Duration::from_secs(4);
-/// A refused board is reported for this long. While it runs, it retries more often than this.
-const REFUSAL_SHOWN_TIME: Duration = Duration::from_secs(120);
 
 /// Progress of the current value of the setting.
 #[derive(Debug, Default)]
@@ -39,8 +34,6 @@ pub(super) struct PrivacySync {
     /// Calls that changed the setting and wait for acknowledgements until `deadline`.
     calls: Vec<CallId>,
     deadline: Time,
-    /// The last board that was refused because it cannot encrypt, and when.
-    refused: Option<(Name, Time)>,
 }
 
 impl PrivacySync {
@@ -81,32 +74,15 @@ impl Board {
     }
 
     fn why_not_private(&self) -> Option<Rejection> {
-        let outdated: Vec<String> = self.outdated().iter().map(Name::to_string).collect();
         if self.keys.is_open() {
             Some(Rejection::PrivacyNeedsKey)
         } else if !self.keys.is_confirmed() {
             Some(Rejection::PrivacyNeedsConfirmation)
         } else if self.cx.is_partial() {
             Some(Rejection::PrivacyNeedsFullMode)
-        } else if !outdated.is_empty() {
-            Some(Rejection::PrivacyNeedsUpdate(outdated))
         } else {
             None
         }
-    }
-
-    /// Returns the names of the members, online or not, whose software last ran without protocol 5.
-    pub(super) fn outdated(&self) -> Vec<Name> {
-        let Some(roster) = &self.cx.roster else {
-            return Vec::new();
-        };
-        let others = roster.members().filter(|entry| entry.id != self.cx.me);
-        let outdated = others.filter_map(|entry| match roster.contact(&entry.id) {
-            Some(contact) if contact.lists_protocol(VERSION_ENCRYPTED) => None,
-            Some(contact) => Some(contact.name.clone()),
-            None => entry.id.short().parse().ok(),
-        });
-        outdated.collect()
     }
 
     /// Handles the value that another board sent.
@@ -144,14 +120,6 @@ impl Board {
 
     fn privacy_changed(&mut self) {
         self.privacy.acknowledged.clear();
-        if self.keys.is_private() {
-            let links = self.links.links.iter();
-            let plain =
-                links.filter(|(_, it)| it.session.as_ref().is_some_and(|it| !it.can_encrypt));
-            for id in plain.map(|(id, _)| *id).collect::<Vec<_>>() {
-                self.links.drop_link(&mut self.cx, id, true);
-            }
-        }
         self.send_privacy_to_all();
     }
 
@@ -202,25 +170,5 @@ impl Board {
             }
             self.cx.out.answer(call, result);
         }
-    }
-
-    /// Returns whether this board is private and the other one cannot encrypt a link.
-    pub(super) fn refuses_as_unencrypted(&self, hello: &Hello) -> bool {
-        self.keys.is_private() && !hello.versions.contains(&VERSION_ENCRYPTED)
-    }
-
-    /// Remembers an older board that was entitled to join, so that `status` can name it.
-    pub(super) fn note_unencrypted(&mut self, hello: &Hello) {
-        self.cx.counters.count("links_unencrypted_refused");
-        self.privacy.refused = Some((hello.contact.name.clone(), self.cx.now.time));
-    }
-
-    /// Reports the board that was last refused, until it has joined with newer software.
-    pub(super) fn unencrypted_problem(&self) -> Option<HealthProblem> {
-        let (name, at) = self.privacy.refused.as_ref()?;
-        let is_linked = self.cx.linked.values().any(|it| it.contact.name == *name);
-        let is_recent = self.cx.now.time.since(*at) < REFUSAL_SHOWN_TIME;
-        (self.keys.is_private() && is_recent && !is_linked)
-            .then(|| HealthProblem::Unencrypted(name.clone()))
     }
 }

@@ -8,7 +8,6 @@ use roundel_base::time::Now;
 
 impl Board {
     /// Handles something that the store has noticed by itself.
-    #[doc(hidden)]
     pub fn handle_disk_event(&mut self, now: Now, event: DiskEvent) {
         self.cx.now = now;
         self.integrity.handle_disk_event(&mut self.cx, event);

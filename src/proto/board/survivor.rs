@@ -7,7 +7,6 @@ use roundel_base::time::Now;
 
 impl Board {
     /// Returns the next query about the router. [`Board::handle_router`] takes the reply.
-    #[doc(hidden)]
     pub fn poll_router(&mut self) -> Option<RouterQuery> {
         let query = self.pair.watch.query.take();
         let query = query.or_else(|| self.uplink.query.take())?;
@@ -16,7 +15,6 @@ impl Board {
     }
 
     /// Handles the reply to a query about the router.
-    #[doc(hidden)]
     pub fn handle_router(&mut self, now: Now, reply: RouterReply) {
         self.cx.now = now;
         self.uplink.on_reply(now.time, reply);
@@ -26,13 +24,11 @@ impl Board {
     }
 
     /// Returns whether this board has no store, and reaches no board that has one.
-    #[doc(hidden)]
     pub fn is_stranded(&self) -> bool {
         self.cx.is_stranded()
     }
 
     /// Returns whether the stores, and the loads, have stopped. The driver then refuses new ones.
-    #[doc(hidden)]
     pub fn is_disk_hung(&self) -> [bool; 2] {
         self.integrity.is_hung()
     }

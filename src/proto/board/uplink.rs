@@ -13,8 +13,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::context::{Context, Phase, Timer};
+use roundel_base::activity::Uplink;
 use roundel_base::pair::{RouterQuery, RouterReply};
-use roundel_base::status::Uplink;
 use roundel_base::time::Time;
 
 /// The interval of the probes while no peer is online.
@@ -119,8 +119,8 @@ impl UplinkWatch {
         }
     }
 
-    /// Handles a request for the board's status.
-    pub(super) fn on_status_request(&mut self, cx: &mut Context) {
+    /// Probes the router if that is due, because a report is being made.
+    pub(super) fn test(&mut self, cx: &mut Context) {
         self.advance(cx);
         let is_urgent = self.solitude.is_some()
             || self

@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use super::Board;
+use super::context::Context;
 use crate::keyring::JoinRequest;
+use roundel_base::activity::Admission;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::status::Admission;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::{Hello, PairingState};
@@ -49,7 +50,7 @@ impl Board {
     /// Returns the boards that wait for this ring to accept them.
     pub(super) fn waiting_boards(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
         let requests = self.keys.join_requests();
-        requests.filter(|(id, request)| self.is_recent(request.at) && !self.is_known_member(id))
+        requests.filter(|(id, request)| self.cx.is_recent(request.at) && !self.is_known_member(id))
     }
 
     /// Returns whether a board is a member that gets the cluster key without being accepted.
@@ -60,7 +61,7 @@ impl Board {
     /// Returns who waits, and who is kept out.
     pub(super) fn admission_status(&self) -> Admission {
         let mut closed = self.waiting.0.iter().filter(|(id, at)| {
-            self.asks_to_join() && self.is_recent(**at) && !self.cx.is_online(id)
+            self.asks_to_join() && self.cx.is_recent(**at) && !self.cx.is_online(id)
         });
         Admission {
             is_asking: closed.clone().next().is_some(),
@@ -79,11 +80,13 @@ impl Board {
             PairingState::Window | PairingState::Asks
         )
     }
+}
 
-    pub(super) fn is_recent(&self, at: Time) -> bool {
+impl Context {
+    pub(in crate::board) fn is_recent(&self, at: Time) -> bool {
         // Discovery searches less often in a large ring.
-        let boards = self.cx.roster.iter().flat_map(|it| it.members()).count();
+        let boards = self.roster.iter().flat_map(|it| it.members()).count();
         let interval = Duration::from_secs(boards as u64).max(limit::SSDP_SEARCH_INTERVAL_MIN);
-        self.cx.now.time.since(at) < interval * SEARCHES_MISSED_MAX
+        self.now.time.since(at) < interval * SEARCHES_MISSED_MAX
     }
 }

@@ -172,13 +172,6 @@ fn latest_ms(wall_ms: u64) -> u64 {
     wall_ms + limit::CLOCK_DRIFT_MAX.as_millis() as u64
 }
 
-impl Hybrid {
-    roundel_base::renamed! {
-        hear => observe_high_water(&mut Self, stamp: Stamp);
-        told_ms => median_ms(&Self, now: Now, others: &PeerClocks) -> Option<u64>;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -55,13 +55,6 @@ impl PeerClocks {
     }
 }
 
-impl PeerClocks {
-    roundel_base::renamed! { told_ms => times_ms(&Self, now: Time) -> Vec<u64>; }
-}
-
-#[doc(hidden)]
-pub use self::PeerClocks as Others;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -144,12 +144,3 @@ impl Group {
             .write(Write::Begin(Snapshot::default(), Bytes::new()));
     }
 }
-
-impl Group {
-    roundel_base::renamed! {
-        ask => send_check_in(&mut Self, voters: impl IntoIterator<Item = Id>);
-        stop_asking => end_check_in(&mut Self);
-        unheard => awaited_boards(&Self) -> impl Iterator<Item = Id>;
-        end_asking => stop_waiting_for_offline(&mut Self);
-    }
-}

@@ -395,15 +395,3 @@ impl Group {
         }
     }
 }
-
-impl Group {
-    roundel_base::renamed! {
-        act => propose(&mut Self, change: Bytes) -> Option<u64>;
-        able => eligible_voters(&Self) -> Vec<Voter>;
-        drop_second => drop_second_voter(&mut Self);
-        choose => change_voters(&mut Self, now: Vec<Voter>) -> bool;
-        send_again => retransmit(&mut Self);
-        heirs => transfer_targets(&Self) -> Vec<Id>;
-        waits => is_waiting(&Self) -> bool;
-    }
-}

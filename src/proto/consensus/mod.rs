@@ -444,14 +444,3 @@ impl Group {
         }
     }
 }
-
-impl Group {
-    roundel_base::renamed! {
-        decided => commit_index(&Self) -> u64;
-        is_asking => is_checking_in(&Self) -> bool;
-        invite => set_learners(&mut Self, learners: impl IntoIterator<Item = Id>);
-    }
-}
-
-#[doc(hidden)]
-pub use self::DurableState as Kept;

@@ -178,13 +178,6 @@ impl Votes {
     }
 }
 
-impl Votes {
-    roundel_base::renamed! {
-        ripen => mark_timed_out(&mut Self, suspect: &Id, subject: Subject);
-        ripe => timed_out(&Self, suspect: &Id) -> Option<Subject>;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -503,13 +503,3 @@ impl Publisher {
 fn duration(seconds: u32) -> Duration {
     Duration::from_secs(seconds.into())
 }
-
-impl Publisher {
-    roundel_base::renamed! {
-        handle_ask => handle_request(&mut Self, now: Time, incoming: SubscribeRequest)
-            -> Result<Granted, Refused>;
-    }
-}
-
-#[doc(hidden)]
-pub use self::SubscribeRequest as Ask;

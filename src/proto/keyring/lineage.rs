@@ -153,11 +153,3 @@ fn statement(key: &ClusterKey) -> Vec<u8> {
 fn digest(key: &ClusterKey) -> [u8; 32] {
     key.derive(&[b"roundel past 1"])
 }
-
-impl Lineage {
-    roundel_base::renamed! {
-        drawer => creator(&Self, key: &ClusterKey) -> Option<Id>;
-        told_with => for_offer(&Self, key: &ClusterKey) -> Lineage;
-        note_told => merge_known(&mut Self, theirs: &Lineage, missed_revocation: bool);
-    }
-}

@@ -97,7 +97,7 @@ impl Keys {
             settled,
             revoked: self.revoked.iter().copied().collect(),
         };
-        // Earlier releases ignore the bytes after the parts that they know.
+        // A board ignores the bytes after the parts that it knows.
         let mut theirs = (&offer, self.lineage.for_offer(key), weight);
         theirs.1.known.take_if(|_| self.awaits_members());
         Zeroizing::new(postcard::to_vec(&theirs).expect("postcard can encode every offer"))

@@ -193,7 +193,6 @@ impl Responder {
     }
 
     /// Sets whether the network drive needs TLS.
-    #[doc(hidden)]
     pub fn handle_privacy(&mut self, now: Time, needs_tls: bool) {
         if std::mem::replace(&mut self.needs_tls, needs_tls) == needs_tls
             || !(self.answers_for_ring && matches!(self.phase, Phase::Announcing(_) | Phase::Quiet))

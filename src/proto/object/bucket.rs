@@ -37,7 +37,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Like [`Objects::create_bucket`], with or without the ring's default history.
-    #[doc(hidden)]
     pub async fn create_bucket_with(
         &self,
         name: &BucketName,
@@ -105,7 +104,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Aborts all multipart uploads of a bucket, and returns their number.
-    #[doc(hidden)]
     pub async fn abort_all(&self, name: &BucketName) -> Result<usize, ObjectError> {
         let mut count = 0;
         let mut request = ListRequest::first(limit::PAGE_ITEMS_MAX);

@@ -79,7 +79,6 @@ pub enum ObjectError {
     #[error(transparent)]
     Ring(#[from] CallError),
     /// A procedure on history failed.
-    #[doc(hidden)]
     #[error(transparent)]
     History(#[from] HistoryError),
 }

@@ -13,7 +13,6 @@ use super::detector::name::Restic;
 use super::{Condition, Entry, ListRequest, Listing, ObjectError, Objects, Ring};
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::integrity::IncompleteFiles;
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::object::{BucketName, Object, ObjectName};
 
 /// A request waits this often, and this long each time, for the audit.
@@ -39,12 +38,8 @@ fn beside(file: &ObjectName, marker: &str) -> ObjectName {
 
 impl<R: Ring> Objects<R> {
     /// Returns the incomplete files, or `None` while the board is still looking for them.
-    #[doc(hidden)]
     pub async fn poll_incomplete(&self) -> Option<IncompleteFiles> {
-        if R::HAS_CLAIMS
-            && let Ok(Reply::Check(InternalReply::Incomplete(files))) =
-                self.ring.call(Call::Check(InternalCall::Incomplete)).await
-        {
+        if let Ok(Reply::Incomplete(files)) = self.ring.call(Call::Incomplete).await {
             return files.map(|it| *it);
         }
         Some(IncompleteFiles::default())
@@ -54,7 +49,6 @@ impl<R: Ring> Objects<R> {
     ///
     /// # Errors
     /// If the board is still looking for them after ten seconds.
-    #[doc(hidden)]
     pub async fn incomplete(&self) -> Result<IncompleteFiles, CallError> {
         for _ in 0..POLLS.0 {
             match self.poll_incomplete().await {
@@ -68,7 +62,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Fails with [`ObjectError::NoSuchKey`] for a file that listings leave out.
-    #[doc(hidden)]
     pub async fn check_complete(&self, object: &Object) -> Result<(), ObjectError> {
         match !object.content.parts().is_empty() && self.incomplete().await?.hides(object) {
             true => Err(ObjectError::NoSuchKey),
@@ -77,7 +70,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Like [`Objects::list`], for a client. A page that is not the last may be empty.
-    #[doc(hidden)]
     pub async fn list_complete(
         &self,
         bucket: &BucketName,

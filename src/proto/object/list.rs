@@ -196,7 +196,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Like [`Objects::list`], with the entry that a function makes of each key and record.
-    #[doc(hidden)]
     pub async fn list_with<T>(
         &self,
         bucket: &BucketName,

@@ -22,9 +22,7 @@ mod bucket;
 mod condition;
 pub mod detector;
 mod error;
-#[doc(hidden)]
 pub mod folder;
-#[doc(hidden)]
 pub mod history;
 pub(crate) mod incomplete;
 mod list;
@@ -44,7 +42,6 @@ pub use transfer::{Reader, Writer, Written};
 use self::detector::name::Restic;
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply, StrongCall};
 use roundel_base::integrity::FileReplicas;
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::history::{HistoryCall, RunningTime, Versioning};
 use roundel_base::object::{
@@ -56,11 +53,6 @@ use roundel_base::version::Version;
 
 /// The board on which the procedures run.
 pub trait Ring: Clone + Send + Sync + 'static {
-    /// The board knows [`InternalCall::Claims`] and [`InternalCall::Incomplete`]. Otherwise claims
-    /// and locks are plain strong calls.
-    #[doc(hidden)]
-    const HAS_CLAIMS: bool = false;
-
     /// Executes a call on the board.
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send;
 
@@ -147,7 +139,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Lets conditional writes work on one board of two that serves the files alone.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_local_claims(self) -> Self {
         Objects {
@@ -157,7 +148,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Names the client whose writes the history records.
-    #[doc(hidden)]
     #[must_use]
     pub fn by(self, author: Option<author::Author>) -> Self {
         Objects {
@@ -168,21 +158,14 @@ impl<R: Ring> Objects<R> {
 
     /// Executes a call on claims or locks.
     async fn claims_call(&self, call: StrongCall, is_strict: bool) -> Result<Reply, CallError> {
-        let call = match R::HAS_CLAIMS {
-            true => Call::Check(InternalCall::Claims {
-                call: Box::new(call),
-                is_strict,
-            }),
-            false => Call::Strong(call),
-        };
-        self.ring.call(call).await
+        let call = Box::new(call);
+        self.ring.call(Call::Claims { call, is_strict }).await
     }
 
     /// Returns whether one board of two serves the files alone.
-    #[doc(hidden)]
     pub async fn pair_state(&self) -> PairState {
-        match self.ring.call(Call::Check(InternalCall::Pair)).await {
-            Ok(Reply::Check(InternalReply::Pair(state))) => state,
+        match self.ring.call(Call::Pair).await {
+            Ok(Reply::Pair(state)) => state,
             _ => PairState::Ordinary,
         }
     }
@@ -303,7 +286,7 @@ impl<R: Ring> Objects<R> {
     /// Raises the ring to the store format and protocol that files need.
     ///
     /// # Errors
-    /// If a board is offline, runs an older release or is testing an update.
+    /// If a board is offline or is testing an update.
     pub async fn raise(&self) -> Result<(), ObjectError> {
         self.ring.call(Call::File(FileCall::Raise)).await?;
         Ok(())
@@ -321,7 +304,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Like [`Objects::usage`], with a result that may be a second old.
-    #[doc(hidden)]
     pub async fn recent_usage(&self) -> Result<Usage, ObjectError> {
         match self
             .file_call(FileCall::History(HistoryCall::RecentUsage))
@@ -333,10 +315,9 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Like [`Objects::usage`], with the number of replicas that the files have.
-    #[doc(hidden)]
     pub async fn replicas(&self) -> Result<FileReplicas, ObjectError> {
-        match self.ring.call(Call::Check(InternalCall::Replicas)).await? {
-            Reply::Check(InternalReply::Replicas(replicas)) => Ok(*replicas),
+        match self.ring.call(Call::Replicas).await? {
+            Reply::Replicas(replicas) => Ok(*replicas),
             _ => Err(unexpected_reply()),
         }
     }

@@ -122,7 +122,6 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Returns the bytes of unfinished uploads, as far as their parts can be listed quickly.
-    #[doc(hidden)]
     pub async fn unfinished_bytes(&self) -> u64 {
         let (mut cursor, mut bytes) = (Cursor::new(key::PARTS, ""), 0);
         for _ in 0..COUNTED_PAGES_MAX {

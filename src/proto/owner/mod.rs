@@ -249,15 +249,7 @@ pub fn check_length(password: &str) -> Result<(), Refused> {
     }
 }
 
-#[doc(hidden)]
 pub use roundel_base::owner::Refused;
-
-impl Owner {
-    roundel_base::renamed! {
-        is_to_replace => is_superseded_by(&Self, theirs: &Credential) -> bool;
-        handle_kept => handle_persisted(&mut Self, credential: Credential);
-    }
-}
 
 #[cfg(test)]
 mod tests {

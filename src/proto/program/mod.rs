@@ -12,7 +12,6 @@
 //! so up to twice as much is stored. Beyond that the oldest versions are dropped, the same ones on
 //! every board.
 
-mod compatibility;
 mod floor;
 
 use std::collections::BTreeMap;
@@ -27,7 +26,7 @@ use roundel_base::program::{Definition, Namespace, Program, SHARE_SALT, Slot};
 use roundel_base::version::Version;
 use roundel_wire::peer::program::{Entry, WireSlot};
 
-pub use compatibility::{is_plain_rule, new_feature};
+use crate::migrate;
 use floor::Floor;
 
 /// The format version: the first stored byte.
@@ -163,7 +162,7 @@ impl Definitions {
         if grows(|it| it.entries.len(), limit::DEFINED_NAMES_MAX).is_some() {
             return Err(CallError::Invalid(
                 "the program has reached the limit of 1,024 names, which includes the names of \
-                 removed definitions; those are freed once every board is online and updated"
+                 removed definitions; those are freed once every board is online"
                     .into(),
             ));
         }
@@ -285,24 +284,13 @@ impl Definitions {
             there.is_none_or(|there| *there < it.version)
         });
         let newer = newer.map(|(wire_slot, it)| entry_of((wire_slot.clone(), it.clone())));
-        let (mut newer, mut lacks, floors) = (Vec::from_iter(newer), Vec::new(), self.floors());
-        let node = Id::from_bytes([u8::MAX; Id::BYTES]);
-        for (wire_slot, version) in theirs {
-            if self
-                .entries
-                .get(&wire_slot)
-                .is_some_and(|it| it.version >= version)
-            {
-                continue;
-            } else if !floors.iter().any(|it| it.covers(&wire_slot, version.stamp)) {
-                lacks.push(wire_slot);
-            } else if version.node != node {
-                // An older release ignores floors. It gets a tombstone just above its version.
-                let (version, body) = (Version { node, ..version }, None);
-                newer.push(entry_of((wire_slot, StoredEntry { version, body })));
-            }
-        }
-        (newer, lacks)
+        let (newer, floors) = (Vec::from_iter(newer), self.floors());
+        let lacks = theirs.into_iter().filter(|(wire_slot, version)| {
+            let here = self.entries.get(wire_slot);
+            here.is_none_or(|it| it.version < *version)
+                && !floors.iter().any(|it| it.covers(wire_slot, version.stamp))
+        });
+        (newer, lacks.map(|(wire_slot, _)| wire_slot).collect())
     }
 
     /// Returns the entries in these slots.
@@ -342,11 +330,8 @@ impl Definitions {
     }
 
     /// Returns the program, as this release understands it.
-    pub fn program(&self, older: Vec<Id>) -> Program {
-        let mut program = Program {
-            older,
-            ..Program::default()
-        };
+    pub fn program(&self) -> Program {
+        let mut program = Program::default();
         for (wire_slot, it) in self.entries.iter().filter(|it| it.0.shelf != floor::SHELF) {
             let definition = match &it.body {
                 Some(body) => decode_body(body).map(Some),
@@ -429,10 +414,7 @@ fn decode_slot(wire_slot: &WireSlot) -> Option<Slot> {
 }
 
 fn encode_body(definition: &Definition) -> Result<Bytes, CallError> {
-    let mut body = postcard::to_vec(definition).expect("postcard can encode every definition");
-    if new_feature(definition).is_some() {
-        body.push(compatibility::TAG_BYTE);
-    }
+    let body = postcard::to_vec(definition).expect("postcard can encode every definition");
     match body.len() <= limit::DEFINITION_BYTES_MAX {
         true => Ok(body.into()),
         false => Err(CallError::TooLarge {
@@ -446,7 +428,9 @@ fn encode_body(definition: &Definition) -> Result<Bytes, CallError> {
 /// Decodes a definition. Returns `None` if a later release wrote it.
 fn decode_body(body: &[u8]) -> Option<Definition> {
     match postcard::take_from_bytes(body) {
-        Ok((definition, [] | [compatibility::TAG_BYTE])) => Some(definition),
+        Ok((definition, rest)) if rest.is_empty() || migrate::is_definition_trailer(rest) => {
+            Some(definition)
+        }
         _ => None,
     }
 }
@@ -469,10 +453,6 @@ fn is_name(name: &str) -> bool {
 fn is_valid(entry: &Entry) -> bool {
     let bytes = entry.body.as_ref().map_or(0, Bytes::len);
     is_name(&entry.place.name) && bytes <= limit::DEFINITION_BYTES_MAX
-}
-
-impl Definitions {
-    roundel_base::renamed! { held => versions(&Self) -> Vec<(WireSlot, Version)>; }
 }
 
 #[cfg(test)]

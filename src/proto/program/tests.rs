@@ -68,7 +68,7 @@ fn change_wins_although_the_clock_was_set_back() {
     let mut local = Definitions::default();
     local.define(&[set("a", "1")], version(500)).unwrap();
     local.define(&[set("a", "2")], version(5)).unwrap();
-    let program = local.program(vec![]);
+    let program = local.program();
     let (current, since) = program.get(Namespace::Named, "a").unwrap();
     assert_eq!((current.text.as_str(), since), ("2", version(501)));
 }
@@ -110,7 +110,7 @@ fn definitions_of_a_later_release_are_stored_and_replicated() {
         later_release_entry(0, "b", 6),
         later_release_entry(9, "c", 7),
     ]);
-    let program = local.program(vec![]);
+    let program = local.program();
     assert_eq!((program.definitions().count(), program.unreadable), (1, 2));
     let restored = Definitions::from_bytes(&local.to_bytes()).unwrap();
     assert_eq!(restored, local);
@@ -187,18 +187,17 @@ proptest! {
 }
 
 #[test]
-fn a_definition_with_a_new_member_is_unreadable_to_older_boards() {
-    let older_board_reads =
-        |body: &[u8]| matches!(postcard::take_from_bytes::<Definition>(body), Ok((_, [])));
-    for (text, feature) in [
-        (r#"{"name":"a","code":"{\"each\":1}","paused":true}"#, None),
-        (r#"{"name":"a","each":true}"#, Some("'each'")),
+fn definition_is_read_with_the_mark_of_earlier_releases_and_no_other_trailer() {
+    let definition = definition(r#"{"name":"a","each":true}"#);
+    let body = encode_body(&definition).unwrap();
+    for (trailer, is_read) in [
+        (&[][..], true),
+        (&[5], true),
+        (&[6], false),
+        (&[5, 5], false),
     ] {
-        let definition = definition(text);
-        assert_eq!(new_feature(&definition).as_deref(), feature);
-        let body = encode_body(&definition).unwrap();
-        assert_eq!(older_board_reads(&body), feature.is_none());
-        assert_eq!(decode_body(&body), Some(definition));
+        let decoded = decode_body(&[&body[..], trailer].concat());
+        assert_eq!(decoded, is_read.then(|| definition.clone()));
     }
 }
 
@@ -227,16 +226,9 @@ fn collected_names_never_return_and_other_definitions_stay() {
     clone.merge(removed[..50].to_vec());
     clone.define(&[set("unseen", "1")], version(2)).unwrap();
     let (sent, wanted) = local.compare(clone.versions());
-    // An older release uses the tombstones, and this one needs only the floor.
-    for is_older in [true, false] {
-        let mut clone = clone.clone();
-        let is_used = |it: &Entry| match is_older {
-            true => it.place.shelf != floor::SHELF,
-            false => it.body.is_some(),
-        };
-        clone.merge(sent.iter().filter(|it| is_used(it)).cloned());
-        assert_eq!(clone.count(), 101);
-    }
+    let mut merged = clone.clone();
+    merged.merge(sent.into_iter().filter(|it| it.body.is_some()));
+    assert_eq!(merged.count(), 101, "the floor alone removes them");
     assert_eq!(local.merge(clone.entries(wanted)).len(), 1);
 
     removed.extend(churn(&mut local, 1_000..8_000, b"a"));
@@ -244,7 +236,7 @@ fn collected_names_never_return_and_other_definitions_stay() {
     let mut restarted = Definitions::from_bytes(&local.to_bytes()).unwrap();
     assert_eq!(restarted.merge(removed), []);
     assert_eq!(
-        (restarted.count(), restarted.program(vec![]).unreadable),
+        (restarted.count(), restarted.program().unreadable),
         (101, 0)
     );
     let foreign = (0..200).map(|it| later_release_entry(0, &format!("foreign{it}"), 1));

@@ -285,15 +285,6 @@ fn rank(id: &Id, turn: u64) -> u64 {
     rank ^ (rank >> 31)
 }
 
-impl Write {
-    roundel_base::renamed! {
-        let_one_rest => defer_one_sync(&Self, targets: &mut [WriteTarget], turn: u64);
-    }
-}
-
-#[doc(hidden)]
-pub use self::WriteTarget as Ask;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,10 +27,10 @@ pub mod absence;
 
 use serde::{Deserialize, Serialize};
 
-use roundel_base::endpoint::{Name, SocketAddr};
+use crate::migrate;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::member::{Cluster, Contact, Entry, IncarnationId, RingMode, Standing};
+use roundel_base::member::{Cluster, Contact, Entry, RingMode, Standing};
 use roundel_base::table::Table;
 use roundel_wire::peer::{PlacementDigest, RosterDigest, RosterState};
 
@@ -70,43 +70,6 @@ struct Stored {
 }
 
 const LAYOUT: u8 = 2;
-/// The older layout, in which contacts have no incarnation.
-const LAYOUT_V1: u8 = 1;
-
-/// A contact in [`LAYOUT_V1`].
-#[derive(Serialize, Deserialize)]
-struct ContactV1 {
-    id: Id,
-    name: Name,
-    boot: u64,
-    renewal: u32,
-    endpoint: SocketAddr,
-    version: String,
-}
-
-impl From<ContactV1> for Contact {
-    fn from(contact: ContactV1) -> Self {
-        Contact {
-            id: contact.id,
-            name: contact.name,
-            boot: contact.boot,
-            // No board has this incarnation. The board's next hello supplies the real one.
-            life: IncarnationId([0; 16]),
-            renewal: contact.renewal,
-            endpoint: contact.endpoint,
-            version: contact.version,
-        }
-    }
-}
-
-/// A stored roster in [`LAYOUT_V1`].
-#[derive(Serialize, Deserialize)]
-struct StoredV1 {
-    layout: u8,
-    cluster: Cluster,
-    entries: Vec<Entry>,
-    contacts: Vec<ContactV1>,
-}
 
 /// The reason why a stored roster cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -210,24 +173,17 @@ impl Roster {
     pub fn from_bytes(bytes: &[u8]) -> Result<(Self, &[u8]), RosterError> {
         match bytes.first() {
             Some(&LAYOUT) => {}
-            Some(&LAYOUT_V1) => return Self::from_v1_bytes(bytes),
+            Some(&migrate::roster::LAYOUT_V1) => {
+                let (state, rest) =
+                    migrate::roster::decode_v1(bytes).ok_or(RosterError::Damaged)?;
+                return Ok((Roster::from_state(state), rest));
+            }
             Some(&got) if got > LAYOUT => return Err(RosterError::Newer { got }),
             _ => return Err(RosterError::Damaged),
         }
         let (stored, rest) =
             postcard::take_from_bytes::<Stored>(bytes).map_err(|_| RosterError::Damaged)?;
         Ok((Roster::from_state(stored.state), rest))
-    }
-
-    fn from_v1_bytes(bytes: &[u8]) -> Result<(Self, &[u8]), RosterError> {
-        let (stored, rest) =
-            postcard::take_from_bytes::<StoredV1>(bytes).map_err(|_| RosterError::Damaged)?;
-        let state = RosterState {
-            cluster: stored.cluster,
-            entries: stored.entries,
-            contacts: stored.contacts.into_iter().map(Contact::from).collect(),
-        };
-        Ok((Roster::from_state(state), rest))
     }
 
     /// Encodes the roster for storage.

@@ -3,6 +3,7 @@
 use super::*;
 use proptest::prelude::*;
 use roundel_base::member::ClusterId;
+use roundel_base::member::IncarnationId;
 
 fn cluster() -> Cluster {
     Cluster {
@@ -16,26 +17,15 @@ fn cluster() -> Cluster {
 
 #[test]
 fn layout_v1_is_read() {
-    let contact = ContactV1 {
-        id: Id::of(b"a"),
-        name: "a".parse().unwrap(),
-        boot: 3,
-        renewal: 1,
-        endpoint: "192.0.2.1:38400".parse().unwrap(),
-        version: "0".into(),
-    };
+    let endpoint: std::net::SocketAddr = "192.0.2.1:38400".parse().unwrap();
+    let contact = (Id::of(b"a"), "a", 3_u64, 1_u32, endpoint, "0");
     let entry = Entry {
-        id: contact.id,
+        id: contact.0,
         generation: 2,
         standing: Standing::Member,
     };
-    let mut bytes = postcard::to_vec(&StoredV1 {
-        layout: LAYOUT_V1,
-        cluster: cluster(),
-        entries: vec![entry.clone()],
-        contacts: vec![contact],
-    })
-    .unwrap();
+    let mut bytes =
+        postcard::to_vec(&(1_u8, cluster(), vec![entry.clone()], vec![contact])).unwrap();
     bytes.extend(b"note");
     let (roster, rest) = Roster::from_bytes(&bytes).unwrap();
     assert_eq!(rest, b"note");

@@ -59,7 +59,3 @@ impl Scheduler {
         }
     }
 }
-
-impl Scheduler {
-    roundel_base::renamed! { poll_incident => poll_misfire(&mut Self) -> Option<Misfire>; }
-}

@@ -150,8 +150,6 @@ pub struct Scheduler {
     rules: BTreeMap<String, Rule>,
     /// The online boards, with their boot counts.
     boards: BTreeMap<Id, u64>,
-    /// The online boards that lack protocol 5.
-    outdated: BTreeSet<Id>,
     /// The versions of all methods, aliases, routes and devices.
     callees: Vec<Version>,
     /// A message has arrived from a board that this one had not discovered yet.
@@ -192,7 +190,6 @@ impl Scheduler {
             started: now,
             rules: BTreeMap::new(),
             boards: BTreeMap::new(),
-            outdated: BTreeSet::new(),
             callees: Vec::new(),
             is_discovering: false,
             has_majority: false,
@@ -238,11 +235,6 @@ impl Scheduler {
         }
         self.handle_edits(program);
         self.check_all(now, ring);
-    }
-
-    /// Names the boards that lack protocol 5, before [`Scheduler::handle_boards`] lists them.
-    pub fn handle_outdated(&mut self, boards: BTreeSet<Id>) {
-        self.outdated = boards;
     }
 
     /// Records that the method of this trigger is `parallel`.
@@ -412,7 +404,7 @@ impl Scheduler {
         let mut rule = Rule {
             version,
             schedule: schedule.clone(),
-            order: self.ranked(name, &schedule.when),
+            order: self.ranked(name),
             countdown: Countdown::default(),
             backoff: Backoff::default(),
             is_parallel: false,
@@ -473,10 +465,9 @@ impl Scheduler {
         self.last_number
     }
 
-    /// Returns the other boards that are online and have protocol 5.
-    fn up_to_date_peers(&self) -> Vec<Id> {
-        let is_current = |id: &Id| *id != self.me && !self.outdated.contains(id);
-        self.boards.keys().copied().filter(is_current).collect()
+    /// Returns the other boards that are online.
+    fn peers(&self) -> Vec<Id> {
+        Vec::from_iter(self.boards.keys().copied().filter(|id| *id != self.me))
     }
 
     fn acknowledge(&mut self, to: Id, number: u64) {
@@ -485,13 +476,6 @@ impl Scheduler {
     }
 
     fn send(&mut self, to: Id, message: wire::ScheduleMessage) {
-        // An older board would reply with an error, and be mistaken for one without scripts.
-        if !(message.needs_protocol_5() && self.outdated.contains(&to)) {
-            self.out.push_back(Output::Send(to, message));
-        }
+        self.out.push_back(Output::Send(to, message));
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::Scheduler as Duties;

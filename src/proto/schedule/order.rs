@@ -1,7 +1,7 @@
 //! The order in which boards take a run. Every board computes it independently.
 
 use super::run::{RunKey, RunKind};
-use super::{NOTIFIED_MAX, On, Ring, Scheduler, When};
+use super::{NOTIFIED_MAX, On, Ring, Scheduler};
 use roundel_base::id::Id;
 use roundel_base::time::Now;
 use roundel_wire::peer::schedule as wire;
@@ -11,18 +11,8 @@ const ORDER_MAX: usize = 8;
 
 impl Scheduler {
     /// Ranks the online boards by SHA-256(name ‖ id), which spreads the rules over them.
-    pub(super) fn ranked(&self, name: &str, when: &When) -> Vec<Id> {
-        ranked(name, self.boards.keys().filter(|id| self.can_run(id, when)))
-    }
-
-    /// Whether a board can run this kind of schedule. Without protocol 5 it cannot read the newer
-    /// kinds.
-    pub(super) fn can_run(&self, id: &Id, when: &When) -> bool {
-        let is_basic_kind = matches!(
-            when,
-            When::After { .. } | When::At { .. } | When::Touched { .. } | When::Event(_)
-        );
-        is_basic_kind || !self.outdated.contains(id)
+    pub(super) fn ranked(&self, name: &str) -> Vec<Id> {
+        ranked(name, self.boards.keys())
     }
 
     /// Returns the boards that may execute a run, the responsible one first. `notified` lists the
@@ -36,14 +26,12 @@ impl Scheduler {
         ring: &mut dyn Ring,
     ) -> Vec<Id> {
         if run_key.kind == RunKind::Delay {
-            let boards = self.boards.keys().filter(|id| !self.outdated.contains(id));
-            return ranked(&run_key.name, boards);
+            return self.ranked(&run_key.name);
         }
         let Some(rule) = self.rules.get(&run_key.name) else {
             return Vec::new();
         };
         let is_online = |id: &Id| match notified.contains(id) {
-            _ if !self.can_run(id, &rule.schedule.when) => false,
             true => trusts_sender || self.boards.contains_key(id),
             false => notified.is_empty() && self.boards.contains_key(id),
         };
@@ -85,7 +73,7 @@ impl Scheduler {
         let names: Vec<String> = self.rules.keys().cloned().collect();
         let mut notified: Vec<(Id, wire::TimerProgress)> = Vec::new();
         for name in names {
-            let order = self.ranked(&name, &self.rules[&name].schedule.when);
+            let order = self.ranked(&name);
             let Some(rule) = self.rules.get_mut(&name) else {
                 continue;
             };

@@ -1,7 +1,7 @@
 //! Scheduler state that survives a power cut of all boards: the last firings of long timers and of
 //! time-of-day timers.
 //!
-//! The named delays follow them in the same value. Releases without delays ignore those bytes.
+//! The named delays follow them in the same value.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -99,7 +99,7 @@ impl Scheduler {
         let number = self.next_number();
         for id in &boards {
             let (write, notified) = (write.clone(), notified.clone());
-            let message = match change.filter(|_| !self.outdated.contains(id)).cloned() {
+            let message = match change.cloned() {
                 Some(change) => wire::ScheduleMessage::Changed {
                     number,
                     touch: write,
@@ -282,11 +282,8 @@ impl Scheduler {
 
     /// Returns the boards that must be notified of a write.
     fn boards_to_notify(&self, name: &str, key: &Key, ring: &mut dyn Ring) -> Vec<Id> {
-        if let Some(rule) = self.rules.get(name).filter(|it| it.schedule.on == On::Each) {
-            let boards = self.boards.keys().copied();
-            return boards
-                .filter(|id| self.can_run(id, &rule.schedule.when))
-                .collect();
+        if (self.rules.get(name)).is_some_and(|it| it.schedule.on == On::Each) {
+            return self.boards.keys().copied().collect();
         }
         let run_key = RunKey {
             name: name.to_owned(),

@@ -1,6 +1,6 @@
 //! Protection of the frames that follow the hello of a link.
 //!
-//! If both boards list protocol 5, every payload is encrypted and followed by the cipher's tag:
+//! Every payload is encrypted and followed by the cipher's tag:
 //!
 //! ```text
 //! [frame header][encrypted payload][tag 16]      additional data = version ‖ type
@@ -12,8 +12,7 @@
 //! link therefore cannot be decrypted with a cluster key that is stolen later. The type and length
 //! of a frame stay visible.
 //!
-//! Links to older boards are authenticated only (`tagged.rs`). On both kinds of link a payload is
-//! not parsed before its tag has been checked.
+//! A payload is not parsed before its tag has been checked.
 //!
 //! A frame gets its sequence number only when it is sent (`Board::seal`), because other frames can
 //! overtake one that waits for the store. A link therefore needs no window of acceptable numbers.
@@ -22,13 +21,11 @@ use bytes::Bytes;
 use zeroize::Zeroizing;
 
 use super::SessionError;
-use super::tagged::Tagged;
 use roundel_base::id::Id;
 use roundel_security::cipher::{Algorithm, Cipher, TAG_BYTES};
 use roundel_security::hkdf;
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::frame::{self, Frame};
-use roundel_wire::peer::Hello;
 
 const DOMAIN: &[u8] = b"roundel link 5";
 
@@ -36,33 +33,14 @@ const DOMAIN: &[u8] = b"roundel link 5";
 #[derive(Debug)]
 pub struct LinkKeys {
     kid: Kid,
-    protection: Protection,
-}
-
-#[derive(Debug)]
-enum Protection {
-    Encrypted(Box<Ciphers>),
-    Tagged(Box<Tagged>),
-}
-
-#[derive(Debug)]
-struct Ciphers {
     send: Cipher,
     receive: Cipher,
 }
 
 impl LinkKeys {
-    /// Derives the keys of a link that is authenticated but not encrypted.
-    pub fn new(key: &ClusterKey, mine: &Hello, theirs: &Hello) -> Self {
-        LinkKeys {
-            kid: key.kid(),
-            protection: Protection::Tagged(Box::new(Tagged::new(key, mine, theirs))),
-        }
-    }
-
-    /// Derives the keys of an encrypted link from the cluster key, the X25519 result, and the
+    /// Derives the keys of a link from the cluster key, the X25519 result, and the
     /// digests of this board's and the other board's hello.
-    pub fn encrypted(
+    pub fn new(
         key: &ClusterKey,
         shared: &[u8; 32],
         algorithm: Algorithm,
@@ -75,10 +53,8 @@ impl LinkKeys {
         };
         LinkKeys {
             kid: key.kid(),
-            protection: Protection::Encrypted(Box::new(Ciphers {
-                send: direction(mine, theirs),
-                receive: direction(theirs, mine),
-            })),
+            send: direction(mine, theirs),
+            receive: direction(theirs, mine),
         }
     }
 
@@ -87,12 +63,9 @@ impl LinkKeys {
         self.kid
     }
 
-    /// Returns the cipher, or `None` on a link that is only authenticated.
-    pub fn algorithm(&self) -> Option<Algorithm> {
-        match &self.protection {
-            Protection::Encrypted(ciphers) => Some(ciphers.send.algorithm()),
-            Protection::Tagged(_) => None,
-        }
+    /// Returns the cipher.
+    pub fn algorithm(&self) -> Algorithm {
+        self.send.algorithm()
     }
 
     /// Protects the next outgoing frame, which must be the output of [`Frame::encode`].
@@ -102,17 +75,12 @@ impl LinkKeys {
 
     /// The same in the frame's own buffer, if that is not shared and the allocator can extend it.
     pub(crate) fn seal_owned(&mut self, frame: Bytes) -> Bytes {
-        match &mut self.protection {
-            Protection::Tagged(tagged) => tagged.seal(&frame),
-            Protection::Encrypted(ciphers) => {
-                let mut bytes = Vec::from(frame);
-                bytes.reserve_exact(TAG_BYTES);
-                let (header, payload) = bytes.split_at_mut(frame::HEADER_BYTES);
-                let tag = ciphers.send.encrypt(&header[..2], payload);
-                bytes.extend_from_slice(&tag);
-                frame::finish(bytes[1], bytes)
-            }
-        }
+        let mut bytes = Vec::from(frame);
+        bytes.reserve_exact(TAG_BYTES);
+        let (header, payload) = bytes.split_at_mut(frame::HEADER_BYTES);
+        let tag = self.send.encrypt(&header[..2], payload);
+        bytes.extend_from_slice(&tag);
+        frame::finish(bytes[1], bytes)
     }
 
     /// Checks the next incoming frame and returns it as it was before it was sealed.
@@ -120,32 +88,19 @@ impl LinkKeys {
     /// # Errors
     /// [`SessionError`]. The link must be closed.
     pub fn open(&mut self, frame: Frame) -> Result<Frame, SessionError> {
-        match &mut self.protection {
-            Protection::Tagged(tagged) => tagged.open(frame),
-            Protection::Encrypted(ciphers) => {
-                let (kind, mut plain) = (frame.kind, Vec::from(frame.payload));
-                if !ciphers.receive.decrypt(&[frame::VERSION, kind], &mut plain) {
-                    return Err(SessionError::Tag);
-                }
-                let payload = plain.into();
-                Ok(Frame { kind, payload })
-            }
+        let (kind, mut plain) = (frame.kind, Vec::from(frame.payload));
+        if !self.receive.decrypt(&[frame::VERSION, kind], &mut plain) {
+            return Err(SessionError::Tag);
         }
+        let payload = plain.into();
+        Ok(Frame { kind, payload })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::session::tagged::TRAILER_BYTES;
-    use crate::session::tests::{hello, identity};
     use roundel_wire::peer::Message;
-
-    fn pair() -> (LinkKeys, LinkKeys) {
-        let (a, b) = (hello(&identity(), 1), hello(&identity(), 2));
-        let key = ClusterKey::new(0, [5; 32]);
-        (LinkKeys::new(&key, &a, &b), LinkKeys::new(&key, &b, &a))
-    }
 
     fn frame(bytes: &[u8]) -> Frame {
         Frame::from_datagram(bytes).unwrap()
@@ -157,104 +112,18 @@ mod tests {
     }
 
     #[test]
-    fn frames_round_trip_in_order() {
-        let (mut a, mut b) = pair();
-        for number in 0..5 {
-            let plain = message(number);
-            let sealed = a.seal(&plain);
-            assert_eq!(sealed.len(), plain.len() + TRAILER_BYTES);
-            assert_eq!(b.open(frame(&sealed)), Ok(frame(&plain)));
-        }
-        let back = b.seal(&message(9));
-        assert_eq!(a.open(frame(&back)), Ok(frame(&message(9))));
-    }
-
-    #[test]
-    fn frames_to_older_boards_are_authenticated_and_not_secret() {
-        let (mut a, _) = pair();
-        let plain = message(1);
-        let sealed = a.seal(&plain);
-        let payload = &plain[frame::HEADER_BYTES..];
-        assert!(sealed.windows(payload.len()).any(|part| part == payload));
-    }
-
-    #[test]
-    fn program_frames_are_encrypted_on_tagged_links() {
-        let (mut a, mut b) = pair();
-        let password = Bytes::from_static(b"the password of a lamp");
-        for number in 0..3 {
-            let kind = Message::PROGRAM;
-            let payload = password.clone();
-            let plain = Frame { kind, payload };
-            let sealed = a.seal(&plain.encode());
-            assert!(
-                !sealed.windows(8).any(|part| part == &password[..8]),
-                "{number}"
-            );
-            assert_eq!(b.open(frame(&sealed)), Ok(plain));
-            assert_eq!(
-                b.open(frame(&a.seal(&message(number)))),
-                Ok(frame(&message(number)))
-            );
-        }
-    }
-
-    #[test]
-    fn replayed_skipped_reflected_and_plain_frames_are_refused() {
-        let (mut a, mut b) = pair();
-        let frames: Vec<Bytes> = (0..3).map(|number| a.seal(&message(number))).collect();
-        b.open(frame(&frames[0])).unwrap();
-        assert_eq!(b.open(frame(&frames[0])), Err(SessionError::Replay));
-        assert_eq!(b.open(frame(&frames[2])), Err(SessionError::Replay));
-        assert_eq!(a.open(frame(&frames[0])), Err(SessionError::Tag));
-        assert_eq!(b.open(frame(&message(1))), Err(SessionError::Tag));
-        let short = Frame {
-            kind: 0x1a,
-            payload: Bytes::from_static(&[0; 39]),
-        };
-        assert_eq!(b.open(short), Err(SessionError::Tag));
-        assert_eq!(b.open(frame(&frames[1])), Ok(frame(&message(1))));
-    }
-
-    #[test]
-    fn any_flipped_bit_is_refused() {
-        let (mut a, mut b) = pair();
-        let sealed = frame(&a.seal(&message(0)));
-        for bit in 0..8 * sealed.payload.len() {
-            let mut payload = sealed.payload.to_vec();
-            payload[bit / 8] ^= 1 << (bit % 8);
-            let forged = Frame {
-                kind: sealed.kind,
-                payload: payload.into(),
-            };
-            assert_eq!(b.open(forged), Err(SessionError::Tag), "bit {bit}");
-        }
-        for bit in 0..8 {
-            let forged = Frame {
-                kind: sealed.kind ^ 1 << bit,
-                payload: sealed.payload.clone(),
-            };
-            assert_eq!(b.open(forged), Err(SessionError::Tag), "type bit {bit}");
-        }
-        b.open(sealed).unwrap();
-    }
-
-    #[test]
     fn another_links_frames_are_refused() {
-        let (a, b) = (hello(&identity(), 1), hello(&identity(), 2));
-        let key = ClusterKey::new(0, [5; 32]);
-        let mut old = LinkKeys::new(&key, &a, &b);
-        let mut fresh = b.clone();
-        fresh.nonce = [9; 32];
-        let mut new = LinkKeys::new(&key, &fresh, &a);
-        let captured = old.seal(&message(0));
-        assert_eq!(new.open(frame(&captured)), Err(SessionError::Tag));
+        let algorithm = Algorithm::ChaCha20Poly1305;
+        let captured = frame(&encrypted_pair(algorithm, 1, 1).0.seal(&message(0)));
+        let (key, digests) = (ClusterKey::new(0, [1; 32]), [Id::of(b"c"), Id::of(b"a")]);
+        let mut other = LinkKeys::new(&key, &[1; 32], algorithm, digests.each_ref());
+        assert_eq!(other.open(captured), Err(SessionError::Tag));
     }
 
     fn encrypted_pair(algorithm: Algorithm, key: u8, shared: u8) -> (LinkKeys, LinkKeys) {
         let (a, b) = (Id::of(b"a"), Id::of(b"b"));
         let key = ClusterKey::new(0, [key; 32]);
-        let end = |digests| LinkKeys::encrypted(&key, &[shared; 32], algorithm, digests);
+        let end = |digests| LinkKeys::new(&key, &[shared; 32], algorithm, digests);
         (end([&a, &b]), end([&b, &a]))
     }
 

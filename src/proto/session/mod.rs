@@ -4,9 +4,9 @@
 //! Each side of a new link sends its [`Hello`], with a fresh nonce and the ids of its cluster keys.
 //! On the peer's hello, it sends a signature over both hellos (which include nonces, ids,
 //! incarnations, clusters and keys) and a MAC over them under the newest common key. The link is up
-//! when the peer's signature and MAC verify. Its frames are then encrypted if both hellos list
-//! protocol 5, and otherwise only authenticated ([`link`]). A message out of order, a different
-//! cluster name, or a bad signature or MAC closes the link without a reply.
+//! when the peer's signature and MAC verify. Its frames are then encrypted ([`link`]). A
+//! message out of order, a different cluster name, a release or a store format that does not fit,
+//! or a bad signature or MAC closes the link without a reply.
 //!
 //! Each signature covers both nonces, so neither side's messages can be replayed to a third board.
 //! Boards without a common key complete the handshake only if they are admitted for pairing, as a
@@ -18,9 +18,10 @@
 pub mod datagram;
 pub mod link;
 pub(crate) mod refusal;
-mod tagged;
+pub(crate) mod version;
 
 use self::link::LinkKeys;
+pub use self::version::{FEATURE_AES, Format, PROTOCOL, versions};
 use roundel_base::id::Id;
 use roundel_security::cipher::Algorithm;
 use roundel_security::hmac::{self, MacKey, Tag};
@@ -29,65 +30,8 @@ use roundel_security::key::{ClusterKey, Keyring, Kid};
 use roundel_security::seal::Secret;
 use roundel_wire::peer::{Hello, Message};
 
-/// The protocols that a board lists until it is raised: 2 authenticates every frame, and 3 adds
-/// [`Message::Read`] without the value and [`RingCall::Differing`].
-///
-/// [`RingCall::Differing`]: roundel_wire::peer::RingCall::Differing
-pub const VERSIONS: [u8; 2] = [2, VERSION_HEADS];
-/// The first protocol in which boards compare their items without sending values.
-pub const VERSION_HEADS: u8 = 3;
-/// Protocol 3 with own keys and files. A board lists it if it is raised or may be, and a raised
-/// board lists no older one.
-pub const VERSION_RAISED: u8 = 4;
-/// Two boards that both list this protocol encrypt their links. It does not imply protocol 4.
-pub const VERSION_ENCRYPTED: u8 = 5;
-/// Two boards that both list this protocol exchange reports about their data and disks.
-pub(crate) const VERSION_INTEGRITY: u8 = 6;
-/// Protocol 4 with file history. A board lists it if it has store format 4 or may get it, and in
-/// the first case it no longer lists 4.
-#[doc(hidden)]
-pub const VERSION_HISTORY: u8 = 7;
-/// The board applies the floors of the program, dismisses reports, and can carry on as one of two.
-/// Only contacts list it.
-pub(crate) const VERSION_FLOORS: u8 = 8;
-/// The board sends no guessed time, and leaves the ring's address with its holder. Only contacts
-/// list it, and it adds no message.
-pub(crate) const VERSION_HOLDER: u8 = 9;
-/// The board only adds to a ring that it joins, and rings are compared by their data. Only contacts
-/// list it.
-pub(crate) const VERSION_IMPORT: u8 = 10;
-/// Listed beside the protocols by a board whose processor has AES instructions. Older boards reject
-/// a hello with another field, and ignore a number that they do not know.
-pub const FEATURE_AES: u8 = 128;
-
 const DOMAIN: &[u8] = b"roundel hello 2";
 const MAC_DOMAIN: &[u8] = b"roundel hello mac 2";
-
-/// Returns the protocol and feature numbers that this release lists in its hello.
-pub fn protocols(has_aes_instructions: bool) -> Vec<u8> {
-    let aes = has_aes_instructions.then_some(FEATURE_AES);
-    let all = VERSIONS
-        .into_iter()
-        .chain([
-            VERSION_RAISED,
-            VERSION_ENCRYPTED,
-            VERSION_INTEGRITY,
-            VERSION_HISTORY,
-        ])
-        .chain(aes);
-    all.collect()
-}
-
-/// Returns whether the board that lists these protocols is raised.
-pub fn is_raised(protocols: &[u8]) -> bool {
-    (protocols.contains(&VERSION_RAISED) || protocols.contains(&VERSION_HISTORY))
-        && !protocols.iter().any(|it| VERSIONS.contains(it))
-}
-
-/// Returns whether the board that lists these protocols has store format 4.
-pub(crate) fn has_history(protocols: &[u8]) -> bool {
-    is_raised(protocols) && !protocols.contains(&VERSION_RAISED)
-}
 
 /// The reason why a session rejects a frame. The sender is not notified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -112,7 +56,7 @@ pub struct Handshake {
     mine: Hello,
     mine_digest: Id,
     /// The secret of the X25519 share in `mine`.
-    secret: Option<Secret>,
+    secret: Secret,
     theirs: Option<PendingPeer>,
     /// The peer, if this side has refused it.
     refused: Option<PendingPeer>,
@@ -162,12 +106,15 @@ pub enum HandshakeError {
     /// The peer sent a frame out of order.
     #[error("a frame arrived before the handshake was complete")]
     Order,
-    /// No common protocol version.
-    #[error("the peer supports only the protocol versions {got:?}; update the older board")]
-    Versions {
-        /// The peer's versions.
-        got: Vec<u8>,
+    /// The peer's release is too far from this one.
+    #[error("the peer runs release {got}, which cannot work with this one")]
+    Release {
+        /// The peer's release.
+        got: String,
     },
+    /// One side has a store format for which the other is not ready.
+    #[error("the peer cannot have the same store format")]
+    Format,
     /// The id in the peer's contact is not the hash of its public key.
     #[error("the peer's id is not the hash of its public key")]
     Id,
@@ -178,7 +125,7 @@ pub enum HandshakeError {
     /// one.
     #[error("the peer does not have this ring's cluster key")]
     Key,
-    /// Both sides list protocol 5, but their X25519 shares give no secret.
+    /// The two X25519 shares give no secret.
     #[error("the peer's X25519 share is not valid")]
     Share,
     /// The peer belongs to a cluster with another name. Neither side is at fault.
@@ -194,29 +141,16 @@ pub enum HandshakeError {
 
 impl Handshake {
     /// Starts one side of a handshake. Send [`Handshake::first`] immediately.
-    pub fn new(mine: Hello) -> Self {
+    /// `secret` is that of the hello's X25519 share.
+    pub fn new(mine: Hello, secret: Secret) -> Self {
         let mine_digest = Id::of(&Message::Hello(mine.clone()).encode());
         Handshake {
             mine,
             mine_digest,
-            secret: None,
+            secret,
             theirs: None,
             refused: None,
         }
-    }
-
-    /// Adds the secret of the hello's X25519 share, which a hello that lists protocol 5 needs.
-    #[must_use]
-    pub fn with_secret(self, secret: Secret) -> Self {
-        Handshake {
-            secret: Some(secret),
-            ..self
-        }
-    }
-
-    /// Returns whether both sides list this protocol or feature.
-    pub fn is_common(&self, theirs: &Hello, protocol: u8) -> bool {
-        self.mine.versions.contains(&protocol) && theirs.versions.contains(&protocol)
     }
 
     /// Returns the first message to send.
@@ -300,35 +234,25 @@ impl Handshake {
         })))
     }
 
-    /// Both hellos are signed, so nobody between the boards can remove a protocol from them.
+    /// Both hellos are signed, so nobody between the boards can remove a feature from them.
     fn link_keys(
         &self,
         key: &ClusterKey,
         theirs: &Hello,
         their_digest: &Id,
     ) -> Result<LinkKeys, HandshakeError> {
-        if !self.is_common(theirs, VERSION_ENCRYPTED) {
-            return Ok(LinkKeys::new(key, &self.mine, theirs));
-        }
-        let shared = self.secret.as_ref().and_then(|it| it.agree(&theirs.share));
+        let shared = self.secret.agree(&theirs.share);
         let shared = shared.ok_or(HandshakeError::Share)?;
-        let algorithm = match self.is_common(theirs, FEATURE_AES) {
+        let has_aes = |hello: &Hello| hello.versions.contains(&FEATURE_AES);
+        let algorithm = match has_aes(&self.mine) && has_aes(theirs) {
             true => Algorithm::Aes256Gcm,
             false => Algorithm::ChaCha20Poly1305,
         };
         let digests = [&self.mine_digest, their_digest];
-        Ok(LinkKeys::encrypted(key, &shared, algorithm, digests))
+        Ok(LinkKeys::new(key, &shared, algorithm, digests))
     }
 
     fn check(&self, theirs: &Hello) -> Result<(), HandshakeError> {
-        let mut base = VERSIONS
-            .into_iter()
-            .chain([VERSION_RAISED, VERSION_HISTORY]);
-        if !base.any(|version| self.is_common(theirs, version)) {
-            return Err(HandshakeError::Versions {
-                got: theirs.versions.clone(),
-            });
-        }
         if theirs.cluster_name != self.mine.cluster_name {
             return Err(HandshakeError::OtherCluster {
                 got: theirs.cluster_name.to_string(),
@@ -340,6 +264,14 @@ impl Handshake {
         let (mine, other) = (&self.mine.contact, &theirs.contact);
         if (other.id, other.life) == (mine.id, mine.life) {
             return Err(HandshakeError::Ourselves);
+        }
+        if !version::is_supported(theirs) {
+            let got = other.release().to_owned();
+            return Err(HandshakeError::Release { got });
+        }
+        let is_common = |format| Format::listed_by(&self.mine).any(|it| it == format);
+        if !Format::listed_by(theirs).any(is_common) {
+            return Err(HandshakeError::Format);
         }
         Ok(())
     }
@@ -361,10 +293,6 @@ fn hello_mac(key: &ClusterKey, signer: &Id, other: &Id) -> Tag {
 fn transcript(domain: &[u8], signer: &Id, other: &Id) -> Vec<u8> {
     [domain, signer.as_bytes(), other.as_bytes()].concat()
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{AuthenticatedPeer as Believed, HandshakeContext as Terms};
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! A signed refusal, which takes the place of the acknowledgement in a handshake.
 //!
 //! It signs both hellos under a domain of its own, so it needs no cluster key and cannot be
-//! replayed. An older release sees a bad signature, and closes the link.
+//! replayed.
 
 use super::{Handshake, PendingPeer, transcript};
 use roundel_base::id::Id;

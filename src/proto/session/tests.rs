@@ -1,5 +1,7 @@
 //! Tests of the handshake, and the hellos that other tests of sessions use.
 
+use std::ops::RangeInclusive;
+
 use super::*;
 use roundel_base::member::{Contact, IncarnationId};
 use roundel_security::identity::Identity;
@@ -11,7 +13,7 @@ pub(super) fn identity() -> Identity {
 
 pub(super) fn hello(identity: &Identity, incarnation: u8) -> Hello {
     Hello {
-        versions: VERSIONS.to_vec(),
+        versions: any_format(false),
         nonce: [incarnation; 32],
         public_key: identity.public_key().to_vec(),
         cluster_name: "home".parse().unwrap(),
@@ -34,6 +36,15 @@ pub(super) fn hello(identity: &Identity, incarnation: u8) -> Hello {
             version: "0".into(),
         },
     }
+}
+
+fn any_format(has_aes_instructions: bool) -> Vec<u8> {
+    versions(Format::Keys..=Format::History, has_aes_instructions)
+}
+
+fn start(hello: Hello) -> Handshake {
+    let secret = Secret::new(hello.nonce);
+    Handshake::new(hello, secret)
 }
 
 fn key(number: u32) -> ClusterKey {
@@ -59,10 +70,6 @@ type HandshakeResult = Result<Box<AuthenticatedPeer>, HandshakeError>;
 
 /// Runs the handshake on both sides, each with its keys, and returns both results.
 fn run(a: (&Identity, Hello, &Keyring), b: (&Identity, Hello, &Keyring)) -> [HandshakeResult; 2] {
-    let start = |hello: Hello| {
-        let secret = Secret::new(hello.nonce);
-        Handshake::new(hello).with_secret(secret)
-    };
     let (mut left, mut right) = (start(a.1), start(b.1));
     let from_left = deliver(&mut left, a.0, a.2, right.first());
     let from_right = deliver(&mut right, b.0, b.2, left.first());
@@ -113,13 +120,11 @@ fn listing(identity: &Identity, incarnation: u8, versions: &[u8]) -> Hello {
 #[test]
 fn links_use_the_best_cipher_that_both_ends_list() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
-    let (aes, plain, older) = (protocols(true), protocols(false), VERSIONS.to_vec());
-    assert_eq!(plain, [2, 3, 4, 5, 6, 7]);
+    let (aes, plain) = (any_format(true), any_format(false));
     for (mine, theirs, expected) in [
-        (&aes, &aes, Some(Algorithm::Aes256Gcm)),
-        (&aes, &plain, Some(Algorithm::ChaCha20Poly1305)),
-        (&plain, &plain, Some(Algorithm::ChaCha20Poly1305)),
-        (&aes, &older, None),
+        (&aes, &aes, Algorithm::Aes256Gcm),
+        (&aes, &plain, Algorithm::ChaCha20Poly1305),
+        (&plain, &plain, Algorithm::ChaCha20Poly1305),
     ] {
         let (mine, theirs) = (listing(&a, 1, mine), listing(&b, 2, theirs));
         let ends = run((&a, mine, &ring), (&b, theirs, &ring));
@@ -127,17 +132,17 @@ fn links_use_the_best_cipher_that_both_ends_list() {
         assert_eq!((from.algorithm(), to.algorithm()), (expected, expected));
         let sealed = from.seal(&left_frame().encode());
         let is_readable = sealed.windows(7).any(|part| part == b"payload");
-        assert_eq!(is_readable, expected.is_none());
+        assert!(!is_readable);
         let received = roundel_wire::frame::Frame::from_datagram(&sealed).unwrap();
         assert_eq!(to.open(received), Ok(left_frame()));
     }
 }
 
 #[test]
-fn removing_protocol_5_from_a_hello_on_its_way_ends_the_link() {
+fn removing_a_feature_from_a_hello_on_its_way_ends_the_link() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
-    let mut left = Handshake::new(listing(&a, 1, &protocols(true)));
-    let mut right = Handshake::new(listing(&b, 2, &protocols(true)));
+    let mut left = start(listing(&a, 1, &any_format(true)));
+    let mut right = start(listing(&b, 2, &any_format(true)));
     deliver(&mut left, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
     let Ok(Step::Send(ack)) = deliver(&mut right, &b, &ring, Message::Hello(hello(&a, 1))) else {
         panic!("a hello is answered")
@@ -149,9 +154,9 @@ fn removing_protocol_5_from_a_hello_on_its_way_ends_the_link() {
 #[test]
 fn a_share_of_low_order_ends_the_link() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
-    let mut weak = listing(&b, 2, &protocols(false));
+    let mut weak = listing(&b, 2, &any_format(false));
     weak.share = [0; 32];
-    let mine = listing(&a, 1, &protocols(false));
+    let mine = listing(&a, 1, &any_format(false));
     let [left, _] = run((&a, mine, &ring), (&b, weak, &ring));
     assert_eq!(error(&left), HandshakeError::Share);
 }
@@ -195,9 +200,9 @@ fn claiming_a_key_without_holding_it_is_refused() {
     let [left, _] = run((&a, honest.clone(), &ring), (&b, liar.clone(), &none));
     assert_eq!(error(&left), HandshakeError::Key);
     // A MAC under a key with the same id but different bytes does not verify either.
-    let mut side = Handshake::new(honest);
+    let mut side = start(honest);
     deliver(&mut side, &a, &ring, Message::Hello(liar.clone())).unwrap();
-    let mut forger = Handshake::new(liar);
+    let mut forger = start(liar);
     let forged = deliver(&mut forger, &b, &ring, side.first()).unwrap();
     let Step::Send(forged) = forged else {
         panic!("a hello is answered")
@@ -208,7 +213,7 @@ fn claiming_a_key_without_holding_it_is_refused() {
     for bit in 0..256 {
         let mut mac = mac.unwrap();
         mac[bit / 8] ^= 1 << (bit % 8);
-        let mut side = Handshake::new(side.mine().clone());
+        let mut side = start(side.mine().clone());
         deliver(&mut side, &a, &ring, forger.first()).unwrap();
         let ack = Message::HelloAck {
             signature: signature.clone(),
@@ -255,11 +260,11 @@ fn claiming_another_boards_id_is_refused() {
 #[test]
 fn acknowledgement_of_another_link_is_refused() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
-    let mut first = Handshake::new(hello(&b, 2));
+    let mut first = start(hello(&b, 2));
     let ack = deliver(&mut first, &b, &ring, Message::Hello(hello(&a, 1))).unwrap();
     let mut fresh = hello(&a, 1);
     fresh.nonce = [9; 32];
-    let mut second = Handshake::new(fresh);
+    let mut second = start(fresh);
     deliver(&mut second, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
     let Step::Send(ack) = ack else {
         panic!("a hello is answered by a signature")
@@ -269,24 +274,70 @@ fn acknowledgement_of_another_link_is_refused() {
 }
 
 #[test]
-fn other_cluster_other_version_and_wrong_order_end_the_link() {
+fn other_cluster_and_wrong_order_end_the_link() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
     let mut other = hello(&b, 2);
     other.cluster_name = "work".parse().unwrap();
     let [left, _] = run((&a, hello(&a, 1), &ring), (&b, other, &ring));
     assert!(matches!(error(&left), HandshakeError::OtherCluster { .. }));
-    let mut older = hello(&b, 2);
-    older.versions = vec![1];
-    let [left, _] = run((&a, hello(&a, 1), &ring), (&b, older, &ring));
-    assert!(matches!(error(&left), HandshakeError::Versions { .. }));
     let early = Message::HelloAck {
         signature: vec![],
         mac: None,
     };
-    let mut side = Handshake::new(hello(&a, 1));
+    let mut side = start(hello(&a, 1));
     let refused = deliver(&mut side, &a, &ring, early).unwrap_err();
     assert_eq!(refused, HandshakeError::Order);
-    let mut side = Handshake::new(hello(&a, 1));
+    let mut side = start(hello(&a, 1));
     let refused = deliver(&mut side, &a, &ring, Message::Hello(hello(&a, 1))).unwrap_err();
     assert_eq!(refused, HandshakeError::Ourselves);
+}
+
+/// The hellos of 0.2.0, at each store format, on trial and not.
+const LAST_RELEASE: [(&[u8], RangeInclusive<Format>); 5] = [
+    (&[2, 3, 5, 6], Format::Keys..=Format::Keys),
+    (&[2, 3, 4, 5, 6, 7], Format::Keys..=Format::History),
+    (&[4, 5, 6], Format::Files..=Format::Files),
+    (&[4, 5, 6, 7], Format::Files..=Format::History),
+    (&[5, 6, 7], Format::History..=Format::History),
+];
+
+#[test]
+fn hello_lists_what_the_last_release_lists() {
+    for (listed, formats) in LAST_RELEASE {
+        assert_eq!(versions(formats, false), [listed, &[PROTOCOL]].concat());
+    }
+    let version = crate::migrate::hello::version_string("0.3.0+3fa9c1d");
+    assert_eq!(version, "0.3.0+3fa9c1d+p4.5.6.7.8.9.10");
+}
+
+#[test]
+fn last_release_links_if_it_can_have_the_same_format() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    for (listed, theirs) in LAST_RELEASE {
+        for (_, mine) in LAST_RELEASE {
+            let mut last = listing(&b, 2, listed);
+            last.contact.version = "0.2.0+3fa9c1d+p4.5.6.7.8.9.10".into();
+            assert_eq!(Format::of(&last), *theirs.start());
+            let is_common = mine.contains(theirs.start()) || theirs.contains(mine.start());
+            let own = listing(&a, 1, &versions(mine, false));
+            let [left, _] = run((&a, own, &ring), (&b, last, &ring));
+            assert_eq!(left.err(), (!is_common).then_some(HandshakeError::Format));
+        }
+    }
+}
+
+#[test]
+fn earlier_release_is_refused_before_it_gets_an_answer() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    for (listed, version) in [
+        (&[2][..], "0.1.0"),
+        (&[2, 3, 4, 5], "0.1.0+p4.5"),
+        (&[7, 5, 6], "0.1.0+p4.5.6.7.8.9"),
+    ] {
+        let mut earlier = listing(&b, 2, listed);
+        earlier.contact.version = version.into();
+        let step = deliver(&mut start(hello(&a, 1)), &a, &ring, Message::Hello(earlier));
+        let got = "0.1.0".into();
+        assert_eq!(step.unwrap_err(), HandshakeError::Release { got });
+    }
 }

@@ -557,9 +557,3 @@ fn with_port(address: SocketAddr, port: u16) -> SocketAddr {
     }
     address
 }
-
-impl Ssdp {
-    roundel_base::renamed! {
-        heard => discovered(&Self) -> impl Iterator<Item = (LinkKey, &Entry)>;
-    }
-}

@@ -16,7 +16,6 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-#[doc(hidden)]
 pub mod scope;
 pub mod search;
 pub(super) mod socket;
@@ -98,7 +97,6 @@ pub struct DiscoveredBoard {
 /// A command from the handle to the worker.
 #[derive(Debug)]
 enum Command {
-    Search,
     /// The machine has new datagrams to send, or a new deadline.
     Flush,
     Stop(oneshot::Sender<()>),
@@ -233,7 +231,6 @@ impl Discovery {
     }
 
     /// Describes what keeps discovery from working, as a line for `Problem::from_line`.
-    #[doc(hidden)]
     pub fn problem(&self) -> Option<String> {
         let text = "[discovery_port_taken] Another program has exclusive use of UDP port 1900, \
                     which boards and UPnP clients need to find this board; `roundel doctor` on \
@@ -244,12 +241,6 @@ impl Discovery {
     /// Returns the counters of the SSDP machine.
     pub fn stats(&self) -> ssdp::Stats {
         lock(&self.shared).ssdp.stats()
-    }
-
-    /// Begins a round of searches.
-    pub fn search_now(&self) {
-        // If the queue is full, a search is pending anyway.
-        let _ = self.commands.try_send(Command::Search);
     }
 
     /// The document to serve at `/description.xml`, `text/xml; charset="utf-8"`.

@@ -99,7 +99,6 @@ pub async fn search(
 ///
 /// # Errors
 /// As for [`search`].
-#[doc(hidden)]
 pub async fn search_with_scopes(
     interfaces: &[String],
     target: &Target,

@@ -127,7 +127,6 @@ impl Worker {
         let mut stopped: Option<oneshot::Sender<()>> = None;
         loop {
             match self.wait(&mut inbox).await {
-                Wakeup::Command(Some(Command::Search)) => self.search(),
                 Wakeup::Command(Some(Command::Flush)) => {}
                 Wakeup::Command(Some(Command::Stop(done))) => {
                     stopped = Some(done);
@@ -409,11 +408,6 @@ impl Worker {
             }
         }
         self.running = running;
-    }
-
-    fn search(&mut self) {
-        lock(&self.shared).ssdp.handle_search(self.clock.now());
-        self.search_primary();
     }
 
     /// Searches with the `ssdp-client` crate, if no interface is named and there is a route.

@@ -58,13 +58,11 @@ fn hung() -> StoreError {
 
 impl Driver {
     /// Probes the router by ARP too, if the card's script has its pipe beside this file.
-    #[doc(hidden)]
     pub fn use_scripts_beside(&mut self, file: Option<PathBuf>) {
         self.failover.shared_file = file;
     }
 
     /// Lets a diskless board read the store at `path`, if there is one.
-    #[doc(hidden)]
     pub async fn open_failing_store(&mut self, path: PathBuf, scratch: PathBuf) {
         let mut opening = FailingStore::open(path, scratch);
         match tokio::time::timeout(OPENING_TIME_MAX, &mut opening).await {

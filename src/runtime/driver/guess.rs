@@ -38,7 +38,6 @@ fn uptime_ms(time: Time) -> u64 {
 
 impl Driver {
     /// Treats the wall clock as a guess while `file` exists.
-    #[doc(hidden)]
     pub fn watch_clock(&mut self, file: Option<PathBuf>) -> BorrowedClock {
         let borrowed = BorrowedClock::default();
         self.guess = file.map(|file| Guess {

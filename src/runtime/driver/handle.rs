@@ -68,7 +68,6 @@ impl Handle {
     }
 
     /// Subscribes to this board's part in serving the ring's name and address.
-    #[doc(hidden)]
     pub fn front(&self) -> watch::Receiver<Front> {
         self.front.clone()
     }
@@ -124,8 +123,4 @@ impl roundel_service::Backend for Handle {
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
         tokio::time::sleep(duration)
     }
-}
-
-impl Handle {
-    roundel_base::renamed! { relayed => reply_forwarded(&Self, token: u64, answer: Option<Bytes>); }
 }

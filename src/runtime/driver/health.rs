@@ -3,8 +3,8 @@
 //! The board's machine knows nothing about the storage device.
 
 use crate::store::{State, Status, Store};
-use roundel_base::call::{EVERY_ITEM, HealthProblem, Overview};
-use roundel_base::integrity::Finding;
+use roundel_base::call::{EVERY_ITEM, Overview};
+use roundel_base::health::{Data, Disk, Outage, Problem};
 
 /// Adds the store's statistics, problems and counters to an overview.
 pub(super) fn add_store(overview: &mut Overview, store: &Store) {
@@ -12,6 +12,7 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
     let health = &mut overview.health;
     health.items = status.items;
     health.tombstones = status.tombstones;
+    (health.disk_bytes, health.free_bytes) = (status.disk_bytes, status.free_bytes);
     if health.under_replicated == EVERY_ITEM {
         health.under_replicated = status.items;
         health.note_lacking();
@@ -26,23 +27,18 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
     let problems = store_problems(&status, store.unreadable());
     let is_full = problems
         .iter()
-        .any(|it| matches!(it, HealthProblem::MediumFull { .. }));
-    health.troubles.retain_mut(|problem| match problem {
+        .any(|it| matches!(it, Problem::Disk(Disk::OwnFull { .. })));
+    health.problems.retain_mut(|problem| match problem {
         // The store's own report has the figures.
-        HealthProblem::Data {
-            board: None,
-            finding: Finding::DiskFull,
-        } => !is_full,
-        HealthProblem::Lacking(count) => {
+        Problem::Disk(Disk::Full(board)) if board.is(&overview.id) => !is_full,
+        Problem::Outage(Outage::KeysLackReplicas(count)) => {
             *count = health.under_replicated;
             *count > 0
         }
         _ => true,
     });
-    health.troubles.extend(problems);
+    health.problems.extend(problems);
     overview.counters.extend([
-        ("store_disk_bytes", status.disk_bytes),
-        ("store_free_bytes", status.free_bytes),
         ("store_commits", status.groups),
         ("store_batches", status.batches),
         ("store_reopened", status.reopened),
@@ -51,22 +47,22 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
 }
 
 /// Returns the store's problems. `unreadable` is the number of failed reads of records.
-fn store_problems(status: &Status, unreadable: u64) -> Vec<HealthProblem> {
+fn store_problems(status: &Status, unreadable: u64) -> Vec<Problem> {
     let mut problems = Vec::new();
     if !status.reason.is_empty() {
-        problems.push(HealthProblem::Store {
+        problems.push(Problem::Disk(Disk::StoreLimited {
             state: status.state.as_str(),
             reason: status.reason.clone(),
-        });
+        }));
     }
     if status.free_bytes < status.put_bytes_min {
-        problems.push(HealthProblem::MediumFull {
+        problems.push(Problem::Disk(Disk::OwnFull {
             free_bytes: status.free_bytes,
             needed_bytes: status.put_bytes_min,
-        });
+        }));
     }
     if unreadable > 0 {
-        problems.push(HealthProblem::Corrupt(unreadable));
+        problems.push(Data::Corrupt(unreadable).into());
     }
     problems
 }

@@ -25,7 +25,6 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-#[doc(hidden)]
 pub use guess::BorrowedClock;
 pub use handle::Handle;
 

@@ -453,7 +453,3 @@ impl BodyError {
         }
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::DatagramRequest as Asked;

@@ -59,12 +59,10 @@ pub struct Options {
     /// The counts of connections from other hosts. Clones of these options share them.
     pub strangers: ConnectionCounts,
     /// Not used: the service limits the memory of requests and answers.
-    #[doc(hidden)]
     pub memory: Arc<Memory>,
 }
 
 /// Not used: see [`roundel_service::quota::Quota`].
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Memory {}
 
@@ -215,7 +213,3 @@ pub(crate) struct Client {
     pub(crate) posts: Option<mpsc::Sender<Post>>,
     pub(crate) shutdown: watch::Receiver<bool>,
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::ConnectionCounts as Strangers;

@@ -448,7 +448,3 @@ async fn until(at: Option<Instant>) {
         None => std::future::pending().await,
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::Channels as Ends;

@@ -1,5 +1,4 @@
-//! Copies whatever is readable of a store that no board writes to, for the card's scripts. Not part
-//! of the stable interface.
+//! Copies whatever is readable of a store that no board writes to, for the card's scripts.
 //!
 //! Unreadable sectors of the database become zeros, which the next start salvages. A block with one
 //! is left out, so that repair replaces it. Every error is one of the target.

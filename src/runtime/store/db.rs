@@ -532,7 +532,3 @@ pub(super) fn is_full(error: &fjall::Error) -> bool {
         _ => false,
     }
 }
-
-impl OpenError {
-    roundel_base::renamed! { asks_for_new_start => needs_restart(&Self) -> bool; }
-}

@@ -1,4 +1,4 @@
-//! Reads stores that no board runs on, for `roundel extract`. Not part of the stable interface.
+//! Reads stores that no board runs on, for `roundel extract`.
 //!
 //! Nothing is written below a store. The valid records of all its databases and of its dump are
 //! merged by version into a temporary database, so memory does not grow with the data.
@@ -61,7 +61,6 @@ pub struct Extraction {
     stores: Vec<PathBuf>,
 }
 
-#[doc(hidden)]
 pub use super::manifest::listed_tables;
 
 /// Returns whether a directory holds any part of a store.

@@ -1,4 +1,4 @@
-//! Serves reads from a store on a failing or read-only disk. Not part of the stable interface.
+//! Serves reads from a store on a failing or read-only disk.
 //!
 //! The board runs as a diskless member, so this store is no replica and no witness, and takes no
 //! mark. It answers only while no board with a store is online. It may be incomplete, so nothing
@@ -15,7 +15,6 @@ use tokio::sync::oneshot;
 use super::reader::Reader;
 use super::{FreeSpaceLevels, Shared, THREAD_STACK_BYTES, format, large, shadow};
 use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply};
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::{Key, Record};
 use roundel_base::store::{ItemFilter, Load, Loaded, META_PROGRAM};
 use roundel_base::sync::write_lock;
@@ -56,14 +55,10 @@ impl FailingStore {
 
     /// Returns whether a call is one that this store answers.
     pub(crate) fn answers(call: &Call) -> bool {
-        use Call::{Check, Get, ListItems, ScanItems, ScanRecords};
+        use Call::{Get, ListItems, ScanItems, ScanRecords, Survivor};
         matches!(
             call,
-            Get { .. }
-                | ListItems(_)
-                | ScanItems(_)
-                | ScanRecords(_)
-                | Check(InternalCall::Survivor)
+            Get { .. } | ListItems(_) | ScanItems(_) | ScanRecords(_) | Survivor
         )
     }
 
@@ -99,9 +94,7 @@ fn serve(path: &Path, scratch: &Path, opened: oneshot::Sender<FailingStore>) -> 
             Call::Get { key, .. } => get(&reader, key),
             Call::ListItems(request) | Call::ScanItems(request) => page(&reader, request, true),
             Call::ScanRecords(request) => page(&reader, request, false),
-            _ => Some(Reply::Check(InternalReply::Survivor(
-                newest.map(|it| Stamp(it).wall_ms()),
-            ))),
+            _ => Some(Reply::Survivor(newest.map(|it| Stamp(it).wall_ms()))),
         };
         let _ = answer.send(reply.ok_or_else(unreadable));
     }

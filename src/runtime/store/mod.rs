@@ -38,13 +38,10 @@ mod block_writer;
 mod cache;
 mod committed;
 mod committer;
-#[doc(hidden)]
 pub mod copy;
 mod db;
 mod entry;
-#[doc(hidden)]
 pub mod extract;
-#[doc(hidden)]
 pub mod failing;
 mod format;
 mod found;
@@ -54,6 +51,7 @@ mod large;
 mod manifest;
 mod marker;
 mod memtable;
+mod migrate;
 mod names;
 mod probe;
 mod reader;

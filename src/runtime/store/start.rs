@@ -17,7 +17,7 @@ use super::db::{
     DAMAGE, Db, FORMAT_PREFIX, OpenError, USED, database_error, io_error, record_damage,
 };
 use super::format::{self, STORE_FORMAT, STORE_FORMAT_FILES, STORE_FORMAT_UNRAISED};
-use super::{committed, found, journal, large, manifest, memtable, names, rescue, salvage};
+use super::{committed, found, journal, large, manifest, names, rescue, salvage};
 use crate::datadir::is_storage_failure;
 use roundel_base::item::Key;
 use roundel_base::object::history;
@@ -250,7 +250,7 @@ fn repair(path: &Path) -> Result<Option<u64>, OpenError> {
             "discarded an incomplete write that was never acknowledged"
         );
     }
-    if let Err(error) = memtable::enlarge(&database) {
+    if let Err(error) = super::migrate::enlarge_memtables(&database) {
         // The store works with the old sizes too, and the next start tries again.
         tracing::debug!(target: TARGET, %error, "cannot enlarge the memtables");
     }

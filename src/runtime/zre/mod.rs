@@ -468,7 +468,3 @@ fn peer_info(view: &View<'_>) -> Peer {
         headers: view.hello.headers.iter().cloned().collect(),
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{Channels as Ends, PeerMessage as Heard};

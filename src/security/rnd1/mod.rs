@@ -384,9 +384,5 @@ impl<'a> FieldReader<'a> {
     }
 }
 
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::ResponseSigner as Awaited;
-
 #[cfg(test)]
 mod tests;

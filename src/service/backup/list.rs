@@ -15,9 +15,9 @@ use super::{Backups, JobReport};
 use crate::Failure;
 use crate::file::Total;
 use crate::front::site::OffSite;
-use crate::health::problem::JobFault;
-use crate::health::problem::SecretKind;
 use crate::program::StoredS3Key;
+use roundel_base::health::JobFault;
+use roundel_base::health::SecretKind;
 
 /// A bucket with more pages than this is listed without its size.
 const PAGES_MAX: usize = 200;

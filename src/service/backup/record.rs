@@ -15,9 +15,9 @@ use super::Backups;
 use super::evidence::Evidence;
 use crate::front::site::{OffSite, OffSiteState};
 use crate::health::Report;
-use crate::health::problem::{Backup, JobFault};
 use crate::program::StoredS3Key;
 use crate::setting::{Setting, Table};
+use roundel_base::health::{Backup, JobFault};
 
 /// The characters of a bucket's name that the page uses in the name of a job's key.
 const KEY_NAME_CHARS_MAX: usize = 40;

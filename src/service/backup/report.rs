@@ -5,7 +5,7 @@
 
 use serde::Serialize;
 
-use crate::health::problem::JobFault;
+use roundel_base::health::JobFault;
 
 /// The characters of a value that are kept.
 const TEXT_CHARS_MAX: usize = 200;

@@ -2,7 +2,7 @@
 //!
 //! The board that receives a report reads that bucket. All buckets are read after a start and after
 //! a change of the members or the keys, because a board that joins brings backups without their
-//! keys. While a ring has backups, that is also done daily, for reports that older boards received.
+//! keys. While a ring has backups, that is also done daily, in case a board stopped first.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -100,13 +100,6 @@ impl Service {
             Some(
                 Run::Board { .. } | Run::File(_) | Run::Notify(crate::method::NotifyMethod::Health),
             ) => self.check_scope(caller, callee.scope()),
-            // It is no `Run::File` only because the released `FileMethod` cannot grow.
-            _ if callee
-                .built_in()
-                .is_some_and(|it| it.name == "resolve_paths") =>
-            {
-                self.check_scope(caller, callee.scope())
-            }
             _ => self.authorize(caller, callee.scope()),
         }
     }

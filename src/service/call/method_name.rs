@@ -1,10 +1,8 @@
 //! Maps a call to the built-in method that makes it. The method's entry in the table gives the
 //! call its scope, and its name in the request counter and the audit log.
 
-use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, StrongCall};
 use roundel_base::integrity::Action;
-use roundel_base::internal::InternalCall;
 use roundel_base::merge::Mutation;
 use roundel_base::strong::request::Step;
 
@@ -39,13 +37,27 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Rotate { without: Some(_) } => "revoke_node",
         Call::SetPrivate(_) => "set_private",
         Call::Overview => "get_node_state",
-        Call::Check(InternalCall::Survey(Action::Probe | Action::Report)) => "get_data_state",
-        Call::Check(InternalCall::Key(KeyCall::RotateNow)) => "rotate_key",
-        Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => "start_new_ring",
-        Call::Check(InternalCall::Key(KeyCall::Excluded)) => "get_former_nodes",
-        Call::Check(InternalCall::Key(KeyCall::Outsiders) | InternalCall::Status) => "get_health",
-        Call::Check(_) => "check_data",
+        Call::Survey(Action::Probe | Action::Report) => "get_data_state",
+        Call::RotateNow => "rotate_key",
+        Call::StartNewRing => "start_new_ring",
+        Call::Excluded => "get_former_nodes",
+        Call::OtherRings => "get_health",
+        Call::Survey(_)
+        | Call::ListAside(_)
+        | Call::Resume
+        | Call::CarryOn
+        | Call::DismissRemarks => "check_data",
         Call::Pause
+        | Call::Claims { .. }
+        | Call::Audit
+        | Call::Survivor
+        | Call::Replicas
+        | Call::Pair
+        | Call::Incomplete
+        | Call::TestUplink
+        | Call::ConfirmAll
+        | Call::CloseRing
+        | Call::ResumePairing
         | Call::File(_)
         | Call::Define(_)
         | Call::Touched { .. }

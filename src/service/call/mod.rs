@@ -201,7 +201,7 @@ impl Service {
             Box::pin(reach.check(&self.board, method, &call)).await?;
         }
         self.publication().check_call(context.caller, &call)?;
-        if matches!(call, Call::Overview | Call::Forget { .. } | Call::Check(_))
+        if crate::health::is_concerned_by(&call)
             && !matches!(method.name, "get_cluster_state" | "get_network_state")
         {
             return Ok(Box::pin(self.health().call(call, context.caller)).await?);

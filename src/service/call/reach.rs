@@ -35,7 +35,7 @@ impl Reach {
         let has_all = |keys: Vec<Key>| keys.iter().all(|key| self.has_key(key));
         let is_allowed = match call {
             // Clients find the other boards with these, and `roundel status` shows them.
-            Call::Overview | Call::Check(_) => matches!(
+            Call::Overview | Call::Survey(_) => matches!(
                 method.name,
                 "get_node_state" | "get_cluster_state" | "get_node_stats" | "get_data_state"
             ),

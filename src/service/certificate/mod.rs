@@ -19,8 +19,8 @@ use roundel_base::version::Version;
 
 use crate::Service;
 use crate::health::Report;
-use crate::health::problem::Access;
 use crate::setting::{Setting, Table};
+use roundel_base::health::Access;
 
 pub use chain::{Chain, ChainError};
 pub use issue::{Authority, HOME_DOMAINS, IssueError, Subject, is_local, issue};

@@ -27,8 +27,8 @@ use super::setting::{Automatic, Chosen, Holder, ring_host};
 use super::{BOARDS_MAX, Failover};
 use crate::Topic;
 use crate::health::Report;
-use crate::health::problem::Network;
 use crate::setting::Setting;
+use roundel_base::health::Network;
 
 /// An address is given up, or reported, once it has been unusable for this long.
 const UNUSABLE_TIME_MAX: Duration = Duration::from_secs(30);

@@ -8,7 +8,6 @@ use serde_json::json;
 use roundel_base::access::Access;
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::id::Id;
-use roundel_base::internal::InternalCall;
 use roundel_base::pair::PairState;
 
 use super::setting::{Automatic, Certificate, Chosen, LocalCertificate, NoFailover, ring_host};
@@ -23,10 +22,7 @@ const POLLS: (u32, Duration) = (80, Duration::from_millis(50));
 impl Failover<'_> {
     /// Gives the waiting board the mandate, and returns once it serves.
     pub(crate) async fn carry_on(&self) -> Result<Reply, CallError> {
-        self.service
-            .board
-            .call(Call::Check(InternalCall::CarryOn))
-            .await?;
+        self.service.board.call(Call::CarryOn).await?;
         for _ in 0..POLLS.0 {
             if let PairState::Mandated(_) = self.service.objects().pair_state().await {
                 return Ok(Reply::Done);

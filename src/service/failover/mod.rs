@@ -283,13 +283,7 @@ impl<'a> Failover<'a> {
     pub(crate) async fn on_first_claim(&self) {
         // The owner's browser has accepted this board's certificate, which then stays the same.
         let _ = self.authority().ensure().await;
-        if self.state.has_mdns()
-            && self
-                .service
-                .overview()
-                .await
-                .is_ok_and(|it| it.outdated.is_empty())
-        {
+        if self.state.has_mdns() {
             // Without it, the name keeps the certificates of the boards.
             let _ = self.store(Some(LocalCertificate {})).await;
         }

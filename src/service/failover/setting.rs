@@ -33,7 +33,7 @@ pub(super) struct Chosen {
 /// The address that the ring has chosen.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Automatic {
-    /// The DHCP client id with which an older release leases it, or `-` for none.
+    /// The DHCP client id with which an earlier release has leased it, or `-` for none.
     pub(super) client: String,
     pub(super) address: Ipv4Addr,
     /// The address that clients may still have.

@@ -52,7 +52,7 @@ pub async fn run(service: Service, system: Box<dyn System>, mut fronts: watch::R
             .is_behind
             .store(front == Front::Yielding, Ordering::Relaxed);
         service.health().note_members(&overview);
-        let may_store = front == Front::Serving && overview.outdated.is_empty();
+        let may_store = front == Front::Serving;
         let is_settled = may_store && now.since(last.1) >= SETTLE_TIME;
         // A new board that is alone may yet join another ring. One that is confirmed is in use.
         let is_keyed = keys.borrow().access == Access::Keyed;

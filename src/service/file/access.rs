@@ -22,10 +22,10 @@ use roundel_wire::form;
 use super::total::is_sign_of_backup;
 use crate::Service;
 use crate::call::Denial;
-use crate::health::problem::Refusal;
 use crate::principal::{TokenLifetime, is_forwarded, is_proxy_field};
 use crate::setting::ProxyTrust;
 use crate::stream::StreamRequest;
+use roundel_base::health::Refusal;
 
 /// The expiry of a share link that does not expire.
 const NEVER: u64 = 0;

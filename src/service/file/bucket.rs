@@ -178,7 +178,7 @@ impl Service {
             (mb > 0).then_some(unfinished),
             self.histories().describe_room(),
             (report.as_ref())
-                .and_then(|it| crate::health::problem::describe_kept(it.status.kept_bytes)),
+                .and_then(|it| roundel_base::health::describe_kept(it.overview.health.kept_bytes)),
             report.and_then(|it| it.freeing_obstacle()),
         ];
         Vec::from_iter(parts.into_iter().flatten()).join(". ")

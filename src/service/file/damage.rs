@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use roundel_base::call::Call;
-use roundel_base::internal::InternalCall;
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::sync::lock;
 use roundel_proto::object::ObjectError;
@@ -46,7 +45,7 @@ impl Service {
 
     /// Records that no board has the byte of a file at `offset`, and starts an audit of all files.
     pub async fn report_lost_block(&self, name: &ObjectName, offset: u64) {
-        let _ = self.board.call(Call::Check(InternalCall::Audit)).await;
+        let _ = self.board.call(Call::Audit).await;
         let mut damaged = lock(&self.shared.files.damaged.0);
         damaged.retain(|(known, _)| known != name);
         if damaged.len() == DAMAGED_FILES_MAX {

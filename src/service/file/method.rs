@@ -51,6 +51,9 @@ impl Service {
                     Box::pin(self.histories().run_method(op, args, context)).await
                 }
                 FileMethod::SumObjects => self.sum_objects(args, context.caller).await,
+                FileMethod::ResolvePaths => {
+                    return super::path::resolve_paths(self, args, context.caller).await;
+                }
                 FileMethod::RaiseRing => self.raise_ring(context).await,
                 FileMethod::GetFileState => self.file_state(context.caller).await,
                 FileMethod::SetBucket => self.run_set_bucket(method, args, context).await,

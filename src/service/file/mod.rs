@@ -91,8 +91,6 @@ pub(crate) struct FileState {
 pub struct ServiceRing(Service, Fallback);
 
 impl Ring for ServiceRing {
-    const HAS_CLAIMS: bool = true;
-
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send {
         self.call_or_fall_back(call)
     }

@@ -10,7 +10,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply};
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::object::key;
@@ -66,10 +65,8 @@ impl ServiceRing {
     pub(super) async fn call_or_fall_back(&self, call: Call) -> Result<Reply, CallError> {
         let fallback = &self.1;
         // Such a reader restores files, and must learn of those that it cannot get.
-        if let (Call::Check(InternalCall::Incomplete), Fallback::Degraded(_)) = (&call, fallback) {
-            return Ok(Reply::Check(InternalReply::Incomplete(
-                Some(Box::default()),
-            )));
+        if let (Call::Incomplete, Fallback::Degraded(_)) = (&call, fallback) {
+            return Ok(Reply::Incomplete(Some(Box::default())));
         }
         let record = match (&call, fallback) {
             (Call::Get { key, .. }, Fallback::Found | Fallback::Degraded(_))
@@ -89,7 +86,12 @@ impl ServiceRing {
             self.0.sleep(DECISION_POLLS.1).await;
             result = Box::pin(self.0.board.call(call.clone())).await;
         }
-        if is_short_of_boards(&result) && !matches!(call, Call::Check(_)) {
+        if is_short_of_boards(&result)
+            && !matches!(
+                call,
+                Call::Claims { .. } | Call::Pair | Call::Replicas | Call::Incomplete
+            )
+        {
             result = Box::pin(self.repeat_when_decided(call))
                 .await
                 .unwrap_or(result);
@@ -127,15 +129,15 @@ impl ServiceRing {
     }
 
     async fn pair_state(&self) -> Option<PairState> {
-        match Box::pin(self.0.board.call(Call::Check(InternalCall::Pair))).await {
-            Ok(Reply::Check(InternalReply::Pair(state))) => Some(state),
+        match Box::pin(self.0.board.call(Call::Pair)).await {
+            Ok(Reply::Pair(state)) => Some(state),
             _ => None,
         }
     }
 
     async fn survivor_ms(&self) -> Option<u64> {
-        match self.0.board.call(Call::Check(InternalCall::Survivor)).await {
-            Ok(Reply::Check(InternalReply::Survivor(synced_ms))) => synced_ms,
+        match self.0.board.call(Call::Survivor).await {
+            Ok(Reply::Survivor(synced_ms)) => synced_ms,
             _ => None,
         }
     }

@@ -10,7 +10,6 @@
 //! | [`site`] | links to other rings, as the core and the council see them |
 
 pub mod frame;
-#[doc(hidden)]
 pub mod portable;
 mod route;
 pub mod site;

@@ -130,11 +130,11 @@ impl Portable<'_> {
             };
             if let Some(History { keep_s, warn }) = bucket.history {
                 let params = json!({"bucket": target.as_str(), "keep_s": keep_s, "warn": warn});
-                self.apply("_set_history", &params, context).await?.ok();
+                self.apply("set_history", &params, context).await?.ok();
             }
             if let Some(every_s) = bucket.every_s.filter(|_| *target == name) {
                 let params = json!({"bucket": target.as_str(), "every_s": every_s});
-                self.apply("_expect_writes", &params, context).await?.ok();
+                self.apply("expect_writes", &params, context).await?.ok();
             }
             if is_new_ring && *target == name {
                 self.0.backups().import(target, &bucket.backup).await?;
@@ -150,7 +150,7 @@ impl Portable<'_> {
             && objects.default_history().await?.is_default
         {
             let params = json!({"default": true, "keep_s": keep_s, "warn": warn});
-            self.apply("_set_history", &params, context).await?.ok();
+            self.apply("set_history", &params, context).await?.ok();
         }
         self.import_program(&settings.program, context).await
     }
@@ -184,7 +184,7 @@ impl Portable<'_> {
         if params.is_empty() {
             return Ok(None);
         }
-        Ok(match self.apply("_set_program", &params.into(), context).await? {
+        Ok(match self.apply("set_program", &params.into(), context).await? {
             Err(refusal) => Some(format!("The scripts did not come back: {refusal:.300}.")),
             Ok(()) => (paused > 0).then(|| {
                 format!(

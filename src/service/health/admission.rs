@@ -1,18 +1,15 @@
 //! Finds the boards that wait to be accepted or are excluded, and other rings of this cluster name.
 
-use std::time::Duration;
-
-use roundel_base::activity::{Activity, ExcludedBoard, Exclusion, KeyCall, Wait};
-use roundel_base::call::{Call, HealthProblem, Reply};
-use roundel_base::internal::{InternalCall, InternalReply};
+use roundel_base::activity::Admission;
+use roundel_base::activity::{Activity, ExcludedBoard, Exclusion, Wait};
+use roundel_base::call::{Call, Reply};
 use roundel_base::keys::JoinRequestView;
-use roundel_base::outsider::Outsiders;
-use roundel_base::status::Admission;
+use roundel_base::outsider::OtherRing;
 
 use super::Health;
-use super::board::{Board, OUTAGE};
-use super::problem::{Membership, Waiter};
 use super::report::Report;
+use roundel_base::health::{Board, OUTAGE};
+use roundel_base::health::{Membership, Waiter};
 
 /// The boards on the LAN that are outside this ring.
 #[derive(Clone, Default)]
@@ -20,27 +17,25 @@ pub(super) struct Visitors {
     waiting: Vec<JoinRequestView>,
     /// The excluded boards that are running.
     excluded: Vec<ExcludedBoard>,
-    outsiders: Outsiders,
+    other_rings: Vec<OtherRing>,
 }
 
 impl Health<'_> {
-    /// Fetches the lists of which the status has counted any members.
+    /// Fetches the lists of which the overview has counted any members.
     pub(super) async fn list_visitors(&self, counts: Admission) {
         let (mut visitors, board) = (Visitors::default(), &self.service.board);
-        let ask = |call| board.call(Call::Check(InternalCall::Key(call)));
         if counts.waiting_count > 0
             && let Ok(Reply::Keys(view)) = board.call(Call::KeyState).await
         {
             visitors.waiting = view.asking;
         }
-        if counts.waiting_count + counts.other_ring_count > 0
-            && let Ok(Reply::Check(InternalReply::Outsiders(listed))) =
-                ask(KeyCall::Outsiders).await
+        if counts.other_ring_count > 0
+            && let Ok(Reply::OtherRings(listed)) = board.call(Call::OtherRings).await
         {
-            visitors.outsiders = listed;
+            visitors.other_rings = listed;
         }
         if counts.excluded_count > 0
-            && let Ok(Reply::Check(InternalReply::Excluded(boards))) = ask(KeyCall::Excluded).await
+            && let Ok(Reply::Excluded(boards)) = board.call(Call::Excluded).await
         {
             visitors
                 .excluded
@@ -52,11 +47,11 @@ impl Health<'_> {
 
 /// Adds the problem of a board that is outside its ring itself.
 pub(super) fn add_own(report: &mut Report) {
-    let (status, overview) = (&report.status, &report.overview);
-    let problem = match status.activity {
+    let overview = &report.overview;
+    let problem = match overview.activity {
         Activity::Out => Membership::Revoked,
         Activity::Waits(Wait::Acceptance) => Membership::LacksKey,
-        _ if status.admission.is_asking => {
+        _ if overview.admission.is_asking => {
             let others = overview
                 .members
                 .iter()
@@ -64,7 +59,7 @@ pub(super) fn add_own(report: &mut Report) {
             let companions = others.map(Board::of).collect();
             return report.add(Membership::Asking {
                 companions,
-                is_left_behind: status.admission.is_left_behind,
+                is_left_behind: overview.admission.is_left_behind,
             });
         }
         _ => return,
@@ -88,28 +83,18 @@ impl Visitors {
             }
         }
         let waiter = |it: &JoinRequestView| Waiter {
-            id: it.id,
             board: Board::new(it.id, Some(it.name.as_str())),
             address: it.endpoint.ip(),
-            is_older: self.outsiders.older.contains(&it.id),
         };
         if !self.waiting.is_empty() {
-            let mut troubles = report.overview.health.troubles.iter();
-            let has_empty_disk = troubles.any(|it| {
-                matches!(
-                    it,
-                    HealthProblem::AwaitsRing {
-                        wait: Duration::MAX,
-                        ..
-                    }
-                )
-            });
+            let problems = &report.overview.health.problems;
+            let has_empty_disk = problems.contains(&Membership::AwaitsRingEmpty.into());
             report.add(Membership::Waiting {
                 boards: self.waiting.iter().map(waiter).collect(),
                 has_empty_disk,
             });
         }
-        for other in &self.outsiders.rings {
+        for other in &self.other_rings {
             match separate.contains(&other.ring.to_string()) {
                 true => report.is_kept_apart = true,
                 false => report.add(Membership::OtherRing(other.clone())),

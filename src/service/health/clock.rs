@@ -5,7 +5,7 @@ use std::time::Duration;
 use roundel_base::time::Time;
 
 use super::Health;
-use super::problem::Network;
+use roundel_base::health::Network;
 
 /// A router with an internet connection has provided the time this long after a power cut.
 const START_TIME_MAX: Duration = Duration::from_secs(180);

@@ -5,9 +5,9 @@
 
 use roundel_base::object::BucketName;
 
-use super::board::Board;
-use super::problem::{Guest, Refusal, Release};
 use super::{Health, Report};
+use roundel_base::health::Board;
+use roundel_base::health::{Guest, Refusal, Release};
 
 /// Precedes the bucket in the name of such an outcome.
 pub(super) const OPEN_KEY: &str = "roundel/";

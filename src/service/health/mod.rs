@@ -1,16 +1,14 @@
 //! The one list of a ring's problems. Every reader displays a [`Report`], and decides nothing.
 //!
-//! A report is made in three steps. Each feature adds the [`Problem`]s that it finds, as values.
-//! The table in `rules` relates them to each other. Only then are they described, and no code reads
-//! those sentences.
+//! A report is made in three steps. Each feature adds the problems that it finds, as values
+//! ([`roundel_base::health`]). The table in `rules` relates them to each other. Only then are they
+//! described, and no code reads those sentences.
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | [`problem`] | every problem, with its code, key, severity, action and wording |
 //! | `rules` | the problems that hide, cover or cause others |
-//! | `alert`, `wording`, `board` | a described problem; its sentences; the board that it names |
 //! | `report` | all problems, with the verdict |
-//! | `released` | the forms that released programs and boards exchange |
+//! | `overview` | describes the problems of an overview |
 //! | `outage` | finds the problems of the state machine, and what offline boards stop |
 //! | `admission` | finds waiting and excluded boards, and other rings |
 //! | `system` | finds the problems of settings, images and hardware |
@@ -25,15 +23,12 @@
 //! A report wakes no disk and sets no timer.
 
 mod admission;
-mod alert;
-mod board;
 mod clock;
 mod guest;
 mod network;
 mod outage;
-pub mod problem;
+mod overview;
 mod purchase;
-mod released;
 mod replica;
 mod report;
 mod room;
@@ -42,37 +37,29 @@ mod s3_key;
 mod survey;
 mod system;
 mod unplug;
-mod wording;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use roundel_base::access::{Caller, Scope};
-use roundel_base::call::{Call, CallError, HealthProblem, MemberView, Overview, Reply};
+use roundel_base::call::{Call, CallError, MemberView, Overview, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action as CheckAction, Dismissal};
-use roundel_base::internal::InternalCall;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
 use roundel_base::remark::Remark;
-use roundel_base::status::BoardStatus;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 
-pub use alert::{Action, Alert, AlertKind, Severity, Subject};
-pub(crate) use board::OUTAGE;
-pub use board::{Board, Reader};
-pub use problem::{COST_OF_JOINING, Problem};
-pub use released::{convert, describe_problem, key_of_text, unwritable_voters};
-pub(crate) use released::{describe_finding, problems, room_mib, status_of, verdict};
-pub use report::Report;
+pub(crate) use overview::problems;
+pub use overview::{describe, unwritable_voters};
 pub(crate) use report::VERDICTS;
+pub use report::{Evented, Report};
 pub(crate) use room::{is_room_low, stored_bytes};
 pub(crate) use unplug::{replicated, unplug_caveat, unplug_reason};
-pub use wording::{REPLACEMENT, Wording, sentences};
 
 use crate::{Service, race};
-use problem::{Backup, Data};
+use roundel_base::health::{Alert, Backup, Data, Subject};
 
 /// The reader of whatever is sent to all clients alike.
 pub(crate) const GUEST: Caller = Caller::Stranger { on_link: false };
@@ -94,10 +81,25 @@ pub(crate) struct HealthState {
     /// The other boards' answers to the last survey.
     peers: BTreeMap<Id, survey::Observations>,
     /// The problems in UPnP's last event, and the code, key and cause of each.
-    evented: (Vec<HealthProblem>, Vec<Outline>),
+    evented: (Vec<String>, Vec<Outline>),
 }
 
 type Outline = (std::borrow::Cow<'static, str>, String, Option<usize>);
+
+/// Returns whether a client's call reads the report or may change it.
+pub(crate) fn is_concerned_by(call: &Call) -> bool {
+    matches!(
+        call,
+        Call::Overview
+            | Call::Forget { .. }
+            | Call::Survey(_)
+            | Call::Resume
+            | Call::CarryOn
+            | Call::DismissRemarks
+            | Call::RotateNow
+            | Call::StartNewRing
+    )
+}
 
 /// The health of a service's ring.
 pub(crate) struct Health<'a> {
@@ -112,9 +114,9 @@ impl<'a> Health<'a> {
 
     /// Returns the report, without the names that `reader` may not list.
     pub(crate) async fn report(&self, reader: Caller) -> Result<Report, CallError> {
-        let (overview, status) = self.ask_board().await?;
-        Box::pin(self.survey(&overview, &status)).await;
-        Ok(self.assemble(Report::new(overview, status), reader))
+        let overview = self.ask_board().await?;
+        Box::pin(self.survey(&overview)).await;
+        Ok(self.assemble(Report::new(overview), reader))
     }
 
     /// Like [`Health::report`], but within a second. Only a slow board makes it `None`.
@@ -122,18 +124,16 @@ impl<'a> Health<'a> {
         let mut state = None;
         let gather = async {
             if let Ok(answer) = self.ask_board().await {
-                let (overview, status) = state.insert(answer);
-                Box::pin(self.survey(overview, status)).await;
+                Box::pin(self.survey(state.insert(answer))).await;
             }
         };
         race(gather, self.service.sleep(limit::PROBE_TIME_MAX)).await;
-        let (overview, status) = state?;
-        Some(self.assemble(Report::new(overview, status), reader))
+        Some(self.assemble(Report::new(state?), reader))
     }
 
-    /// Returns the overview for UPnP's events. A wording that changes is no event.
-    pub(crate) async fn evented(&self) -> Option<Box<Overview>> {
-        let mut report = self.report(GUEST).await.ok()?;
+    /// Returns the state for UPnP's events. A wording that changes is no event.
+    pub(crate) async fn evented(&self) -> Option<Evented> {
+        let report = self.report(GUEST).await.ok()?;
         let outline = |it: &report::Entry| {
             (
                 it.alert.code.clone(),
@@ -142,25 +142,22 @@ impl<'a> Health<'a> {
             )
         };
         let outlines = Vec::from_iter(report.entries.iter().map(outline));
-        let (last, troubles) = (
-            &mut self.state().evented,
-            &mut report.overview.health.troubles,
-        );
+        let (last, mut evented) = (&mut self.state().evented, Evented::from(report));
         match last.1 == outlines {
-            true => troubles.clone_from(&last.0),
-            false => *last = (troubles.clone(), outlines),
+            true => evented.problems.clone_from(&last.0),
+            false => *last = (evented.problems.clone(), outlines),
         }
-        Some(report.into_evented())
+        Some(evented)
     }
 
     /// Executes a client's call that reads the report or changes it.
     pub(crate) async fn call(&self, call: Call, caller: Caller) -> Result<Reply, CallError> {
         match call {
             Call::Overview => return Ok(Reply::Overview(self.report(caller).await?.overview)),
-            Call::Check(InternalCall::Survey(CheckAction::Dismiss(Dismissal::Update))) => {
+            Call::Survey(CheckAction::Dismiss(Dismissal::Update)) => {
                 self.state().is_update_dismissed = true;
             }
-            Call::Check(InternalCall::CarryOn) => return self.service.failover().carry_on().await,
+            Call::CarryOn => return self.service.failover().carry_on().await,
             _ => {}
         }
         let reply = self.service.board.call(call).await;
@@ -180,10 +177,9 @@ impl<'a> Health<'a> {
         lock(self.state)
     }
 
-    async fn ask_board(&self) -> Result<(Box<Overview>, BoardStatus), CallError> {
-        let (overview, status) = tokio::join!(self.service.overview(), self.service.status());
-        // A program's own implementation of a board knows only the released calls.
-        Ok((overview?, status.unwrap_or_default()))
+    async fn ask_board(&self) -> Result<Box<Overview>, CallError> {
+        let test = self.service.board.call(Call::TestUplink);
+        tokio::join!(biased; test, self.service.overview()).1
     }
 
     /// Finds the problems. A cause comes before its effects, and a gentle remedy before a harsh
@@ -192,13 +188,16 @@ impl<'a> Health<'a> {
         let service = self.service;
         report.room = self.state().room.clone();
         self.note_members(&report.overview);
-        let unreadable = service.definitions_unreadable(&report.overview.outdated);
-        (report.overview.health.troubles)
-            .extend(service.names_unknown().into_iter().chain(unreadable));
+        (report.overview.health.problems).extend(
+            service
+                .names_unknown()
+                .into_iter()
+                .chain(service.names_taken()),
+        );
         service.failover().add_problems(&mut report);
         admission::add_own(&mut report);
         outage::add_stoppage(&mut report);
-        report.add_all(self.system_problems(&report.overview, &report.status));
+        report.add_all(self.system_problems(&report.overview));
         let visitors = self.state().visitors.clone();
         let mut separate = service.settings().separate_rings();
         separate.extend(service.site_links().iter().flat_map(|it| it.rings()));
@@ -209,7 +208,8 @@ impl<'a> Health<'a> {
         self.add_peer_problems(&mut report);
         report.add_all(
             report
-                .status
+                .overview
+                .health
                 .has_broken_repository
                 .then_some(Backup::RepositoryBroken),
         );
@@ -243,7 +243,8 @@ impl<'a> Health<'a> {
         alerts
             .filter(|it| !self.may_list(reader, &it.subject))
             .for_each(Alert::hide);
-        report.fill_troubles();
+        let described = report.entries.iter().map(|it| it.alert.clone().into());
+        report.overview.health.problems = described.collect();
         report
     }
 

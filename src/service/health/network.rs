@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use roundel_base::activity::Uplink;
 use roundel_base::call::{MemberView, Overview};
 use roundel_base::id::Id;
 use roundel_base::pair::PairState;
-use roundel_base::status::Uplink;
 use roundel_base::time::Time;
 
-use super::board::Board;
-use super::problem::Network;
 use super::report::Report;
+use roundel_base::health::Board;
+use roundel_base::health::Network;
 
 /// A board is unstable if it has returned this often within [`WINDOW`], without a restart.
 const RETURNS_MAX: usize = 4;
@@ -136,13 +136,13 @@ impl Arrivals {
 }
 
 pub(super) fn add_problems(report: &mut Report, arrivals: &Arrivals, now: Time) {
-    report.add_all(arrivals.unstable(now, &report.overview, report.status.uplink));
+    report.add_all(arrivals.unstable(now, &report.overview, report.overview.uplink));
     // Only two boards that work together judge their router, and that takes a few probes.
-    let is_judging = matches!(report.status.router_misses, Some(1..MISSES_MAX));
+    let is_judging = matches!(report.overview.router_misses, Some(1..MISSES_MAX));
     let has_outage = report.overview.members.iter().any(|it| !it.alive);
-    if is_judging || has_outage || report.status.pair != PairState::Ordinary {
+    if is_judging || has_outage || report.overview.pair != PairState::Ordinary {
         report.undecided.push("router$".to_owned());
     }
-    let is_silent = report.status.router_misses >= Some(MISSES_MAX);
+    let is_silent = report.overview.router_misses >= Some(MISSES_MAX);
     report.add_all(is_silent.then_some(Network::RouterSilent));
 }

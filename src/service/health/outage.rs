@@ -2,21 +2,19 @@
 
 use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::{MemberView, Overview};
-use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::pair::PairState;
 
-use super::board::{Board, OUTAGE};
-use super::problem::{Disk, Impact, Offline, Outage, Problem};
-use super::released;
 use super::report::Report;
+use roundel_base::health::{Board, OUTAGE};
+use roundel_base::health::{Disk, Impact, Offline, Outage, Problem};
 
 /// Formats the local time at which a member went offline, if that is known.
 pub(super) type Clock<'a> = &'a dyn Fn(&MemberView) -> Option<String>;
 
 /// Adds the problem of a ring that cannot list its files, or of a board that serves nothing.
 pub(super) fn add_stoppage(report: &mut Report) {
-    let (overview, Activity::Waits(awaited)) = (&report.overview, report.status.activity) else {
+    let (overview, Activity::Waits(awaited)) = (&report.overview, report.overview.activity) else {
         return;
     };
     report.add(match awaited {
@@ -42,27 +40,24 @@ pub(super) fn add_stoppage(report: &mut Report) {
 
 /// Adds the problems of the overview, with what only the whole report shows of them.
 pub(super) fn add_board_problems(report: &mut Report, clock: Clock<'_>) {
-    for trouble in report.overview.health.troubles.clone() {
-        let converted = released::convert(&trouble, &report.me);
-        for (problem, source) in converted.into_iter().zip(released::split(&trouble)) {
-            let problem = complete(problem, report, clock);
-            if let Problem::Disk(Disk::Missing { board, former, .. }) = &problem
-                && let Some(name) = &former.as_ref().unwrap_or(board).name
-            {
-                // The failure of the disk is not resolved when the earlier identity is removed.
-                report
-                    .undecided
-                    .extend([format!("{OUTAGE}{name} ("), format!("board {name} (")]);
-            }
-            report.found.push((problem, Some(source)));
+    for problem in report.overview.health.problems.clone() {
+        let problem = complete(problem, report, clock);
+        if let Problem::Disk(Disk::Missing { board, former, .. }) = &problem
+            && let Some(name) = &former.as_ref().unwrap_or(board).name
+        {
+            // The failure of the disk is not resolved when the earlier identity is removed.
+            report
+                .undecided
+                .extend([format!("{OUTAGE}{name} ("), format!("board {name} (")]);
         }
+        report.add(problem);
     }
 }
 
 /// Adds the boards that were removed without a report, and still hold up the freeing of space.
 pub(super) fn add_awaited(report: &mut Report) {
     for (id, name) in report.room.awaited().to_vec() {
-        let is_reported = |it: &(Problem, _)| match &it.0 {
+        let is_reported = |it: &Problem| match it {
             Problem::Outage(Outage::Removed { board, .. }) => board.is(&id),
             _ => false,
         };
@@ -80,7 +75,6 @@ fn complete(problem: Problem, report: &Report, clock: Clock<'_>) -> Problem {
         Problem::Outage(Outage::Offline(it)) => {
             let member = member(&it.board);
             Outage::Offline(Offline {
-                stores_data: member.is_some_and(|it| it.standing.is_storage_member()),
                 is_indispensable: has_lost_all_replicas(&report.overview),
                 impact: member.map(|member| impact(report, clock(member))),
                 ..it
@@ -128,8 +122,8 @@ fn impact(report: &Report, since: Option<String>) -> Impact {
         replicas_left: left.min(file_replicas.unwrap_or(left)),
         replicas_wanted,
         is_total: stores.count() <= replicas_wanted && file_replicas.is_none(),
-        has_failed_over: matches!(report.status.pair, PairState::Mandated(_)),
-        stops_strong_keys: overview.strong.trouble(Id::short).is_some(),
+        has_failed_over: matches!(report.overview.pair, PairState::Mandated(_)),
+        stops_strong_keys: overview.strong.problem(Board::unnamed).is_some(),
     }
 }
 

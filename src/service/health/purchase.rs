@@ -1,6 +1,7 @@
 //! Says which disks to buy for more room, and what they gain.
 
 use roundel_base::capacity::{fill, with_at_least};
+use roundel_base::health::{amount, decimal};
 use roundel_base::integrity::FileReplicas;
 use roundel_base::limit;
 
@@ -92,20 +93,6 @@ fn disk_size(room_bytes: u64) -> String {
     let bytes = room_bytes.saturating_add(UNUSED_BYTES);
     let step = 10_u64.pow(bytes.max(1).ilog10());
     decimal(bytes.div_ceil(step).saturating_mul(step))
-}
-
-/// Rounds down to two digits.
-pub(super) fn amount(bytes: u64) -> String {
-    let step = 10_u64.pow(bytes.max(10).ilog10() - 1);
-    decimal(bytes / step * step)
-}
-
-fn decimal(bytes: u64) -> String {
-    match bytes {
-        ..1_000_000_000 => format!("{} MB", bytes / 1_000_000),
-        1_000_000_000..1_000_000_000_000 => format!("{} GB", bytes as f64 / 1e9),
-        _ => format!("{} TB", bytes as f64 / 1e12),
-    }
 }
 
 #[cfg(test)]

@@ -11,12 +11,12 @@
 
 use roundel_base::integrity::FileReplicaChoice;
 
-use super::board::Board;
-use super::problem::{
-    Disk, FULL_KEY, LOW_KEY, Lack, NOTICE, Problem, Room, SECOND_KEY, THIRD_KEY, Trash,
-};
 use super::purchase::Disks;
 use super::report::Report;
+use roundel_base::health::Board;
+use roundel_base::health::{
+    Disk, FULL_KEY, LOW_KEY, Lack, NOTICE, Problem, Room, SECOND_KEY, THIRD_KEY, Trash,
+};
 
 /// Adds the problems of the files, from the survey and from the boards that have reported full.
 pub(super) fn add_problems(report: &mut Report) {
@@ -28,7 +28,7 @@ pub(super) fn add_problems(report: &mut Report) {
     let Some(files) = report.room.files().cloned() else {
         return;
     };
-    let reported = Vec::from_iter(report.found.iter().filter_map(|it| match &it.0 {
+    let reported = Vec::from_iter(report.found.iter().filter_map(|it| match it {
         Problem::Disk(Disk::FullForFiles {
             board,
             costs_replicas: true,
@@ -71,6 +71,8 @@ pub(super) fn add_shortage(report: &mut Report, trash: Option<Trash>) {
     if !report.room.is_ample {
         (report.undecided).extend([LOW_KEY, FULL_KEY].map(|key| format!("{key}$")));
     }
-    let shortage = report.room.shortage(trash, report.status.kept_bytes);
+    let shortage = report
+        .room
+        .shortage(trash, report.overview.health.kept_bytes);
     report.add_all(shortage.map(Room::Short));
 }

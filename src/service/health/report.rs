@@ -2,30 +2,28 @@
 
 use serde_json::{Value, json};
 
-use roundel_base::call::{HealthProblem, Overview, Risk};
+use roundel_base::call::{Overview, Risk};
 use roundel_base::object::Usage;
-use roundel_base::status::BoardStatus;
 
-use super::alert::{Alert, Severity, Subject};
-use super::board::{Board, Reader};
-use super::problem::{Disk, Problem};
 use super::room::Space;
 use super::rules::{self, Links};
-use super::wording::{Wording, sentences};
+use crate::migrate::problem::former_key;
+use roundel_base::health::{Alert, Severity, Subject};
+use roundel_base::health::{Board, Reader};
+use roundel_base::health::{Disk, Problem};
+use roundel_base::health::{Wording, sentences};
 
 /// The verdicts, of which the last two are the names of the severities.
 pub(crate) const VERDICTS: [&str; 3] = ["healthy", "degraded", "needs_you"];
 
 /// Everything that one board knows about the health of its ring.
 pub struct Report {
-    /// The board's state. Its `troubles` are the problems.
+    /// The board's state. When the report is complete, it has the described problems.
     pub(crate) overview: Box<Overview>,
-    pub(crate) status: BoardStatus,
     /// The board that makes the report.
     pub(crate) me: Board,
-    /// The problems that have been found, each with the board's own form of it. [`Report::finish`]
-    /// turns them into the entries.
-    pub(super) found: Vec<(Problem, Option<HealthProblem>)>,
+    /// The problems that have been found. [`Report::finish`] turns them into the entries.
+    pub(super) found: Vec<Problem>,
     pub(crate) entries: Vec<Entry>,
     /// The prefixes of the keys whose source has not answered, so that their absence resolves
     /// nothing. One that ends in `$` matches a whole key.
@@ -42,7 +40,6 @@ pub struct Report {
 /// A problem that no other hides.
 pub(crate) struct Entry {
     pub(super) problem: Problem,
-    pub(super) source: Option<HealthProblem>,
     links: Links,
     /// Its description for a reader who has asked this board.
     pub(crate) alert: Alert,
@@ -50,7 +47,7 @@ pub(crate) struct Entry {
 
 impl Report {
     /// Starts a report without problems.
-    pub fn new(overview: Box<Overview>, status: BoardStatus) -> Self {
+    pub fn new(overview: Box<Overview>) -> Self {
         Report {
             me: Board::own(&overview),
             found: Vec::new(),
@@ -58,7 +55,6 @@ impl Report {
             undecided: Vec::new(),
             notices: Vec::new(),
             overview,
-            status,
             room: Space::default(),
             is_kept_apart: false,
             has_only_copies: false,
@@ -67,7 +63,7 @@ impl Report {
 
     /// Adds a problem. Readers show them in this order.
     pub fn add(&mut self, problem: impl Into<Problem>) {
-        self.found.push((problem.into(), None));
+        self.found.push(problem.into());
     }
 
     pub fn add_all(&mut self, problems: impl IntoIterator<Item = impl Into<Problem>>) {
@@ -77,10 +73,9 @@ impl Report {
     /// Applies the rules to the problems, and describes those that are left.
     pub fn finish(&mut self) {
         let found = std::mem::take(&mut self.found);
-        let all = Vec::from_iter(found.iter().map(|it| &it.0));
+        let all = Vec::from_iter(&found);
         let shown = (0..all.len()).filter(|index| !rules::is_hidden(*index, &all));
-        let (problems, sources): (Vec<_>, Vec<_>) =
-            shown.map(|index| (all[index], &found[index].1)).unzip();
+        let problems = Vec::from_iter(shown.map(|index| all[index]));
         let links = Vec::from_iter((0..problems.len()).map(|it| rules::links(it, &problems)));
         let reader = Reader {
             me: &self.me,
@@ -88,7 +83,6 @@ impl Report {
         };
         let entry = |index: usize| Entry {
             problem: problems[index].clone(),
-            source: sources[index].clone(),
             links: links[index],
             alert: describe(index, &|it| (problems[it], links[it]), reader),
         };
@@ -104,7 +98,7 @@ impl Report {
         };
         let at = |index: usize| (&self.entries[index].problem, self.entries[index].links);
         let sent = (0..self.entries.len()).filter(|it| at(*it).1.is_sent);
-        let problems = sent.map(|it| (describe(it, &at, reader), at(it).0.former_key(&self.me)));
+        let problems = sent.map(|it| (describe(it, &at, reader), former_key(at(it).0, &self.me)));
         problems
             .chain(self.notices.iter().map(|it| (it.describe(reader), None)))
             .collect()
@@ -189,6 +183,12 @@ impl Report {
         chain.take(self.entries.len()).last().map(|it| it.0)
     }
 
+    /// Returns the room for files. Before a ring stores any, that is the free space of this board.
+    fn room_mib(&self) -> u32 {
+        let bytes = self.room.bytes().unwrap_or(self.overview.health.free_bytes);
+        u32::try_from(bytes >> 20).unwrap_or(u32::MAX)
+    }
+
     /// Returns the result of `get_health`.
     pub fn to_json(&self) -> Value {
         let members = self.overview.members.iter().map(|it| it.id);
@@ -216,7 +216,7 @@ impl Report {
         let mut result = json!({"verdict": VERDICTS[self.verdict()],
             "problems": Value::from_iter(texts), "alerts": Value::from_iter(rows),
             "note": self.note(),
-            "room_mib": mib_or_free(self.room.bytes(), &self.overview)});
+            "room_mib": self.room_mib()});
         if let Some(replicas) = self.room.file_replicas() {
             result["file_replicas"] = replicas.into();
         }
@@ -224,6 +224,25 @@ impl Report {
             result["kept_apart"] = true.into();
         }
         result
+    }
+}
+
+/// The part of a report from which UPnP's events are made.
+pub struct Evented {
+    pub overview: Box<Overview>,
+    pub(crate) verdict: &'static str,
+    pub(crate) problems: Vec<String>,
+    pub(crate) room_mib: u32,
+}
+
+impl From<Report> for Evented {
+    fn from(report: Report) -> Self {
+        Evented {
+            verdict: VERDICTS[report.verdict()],
+            problems: Vec::from_iter(report.entries.iter().map(|it| it.alert.wording.text())),
+            room_mib: report.room_mib(),
+            overview: report.overview,
+        }
     }
 }
 
@@ -250,18 +269,4 @@ fn describe<'a>(
         );
     }
     alert
-}
-
-/// Before a ring stores files, the room is the free space of this board.
-pub(super) fn mib_or_free(room_bytes: Option<u64>, overview: &Overview) -> u32 {
-    let bytes = room_bytes.or(counter(overview, "store_free_bytes"));
-    u32::try_from(bytes.unwrap_or(0) >> 20).unwrap_or(u32::MAX)
-}
-
-pub(super) fn counter(overview: &Overview, name: &str) -> Option<u64> {
-    overview
-        .counters
-        .iter()
-        .find(|it| it.0 == name)
-        .map(|it| it.1)
 }

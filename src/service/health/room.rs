@@ -9,8 +9,8 @@ use roundel_base::id::Id;
 use roundel_base::integrity::FileReplicas;
 use roundel_base::object::Usage;
 
-use super::problem::{Fullness, Shortage, Trash};
 use super::purchase::Disks;
+use roundel_base::health::{Fullness, Shortage, Trash};
 
 /// A ring counts as holding at least this much. So under 32 MiB, which is two packs of a backup
 /// program, room is always low.

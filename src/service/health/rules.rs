@@ -1,11 +1,11 @@
 //! The relations between problems: one may hide another, stand for it in notifications, or be its
 //! cause.
 
-use super::problem::{
-    Access, Backup, Data, Disk, Fullness, Membership, Network, Outage, Problem as P, Release, Room,
-    Strong, System, TrashEffect,
-};
 use Relation::{Causes, Covers, Hides};
+use roundel_base::health::{
+    Access, Backup, Data, Disk, Fullness, Membership, Network, Offline, Outage, Problem as P,
+    Release, Room, Strong, System, TrashEffect,
+};
 
 /// What a problem does to another.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,6 +66,18 @@ const RULES: &[Rule] = &[
             offline.board == *board
         }
         _ => false,
+    }),
+    // Such a board runs, and no key or choice of the owner lets it in.
+    (Hides, |it, other| {
+        let P::Release(Release::TooOld { boards, .. }) = it else {
+            return false;
+        };
+        match other {
+            P::Outage(Outage::Offline(Offline { board, .. }))
+            | P::Outage(Outage::Removed { board, .. } | Outage::Awaited(board))
+            | P::Membership(Membership::OtherKey(board)) => boards.contains(board),
+            _ => false,
+        }
     }),
     // A board without its disk runs under a temporary identity, so its own is offline or removed.
     (Hides, |it, other| match (it, other) {
@@ -190,8 +202,7 @@ fn is_news(problem: &P) -> bool {
     match problem {
         P::Outage(Outage::Offline(it)) => it.stores_data,
         // The board itself sends these, and the second follows from its missing disk.
-        P::System(System::Relayed(..) | System::RelayedText(..))
-        | P::Membership(Membership::NoRingToFound) => false,
+        P::System(System::Relayed(..)) | P::Membership(Membership::NoRingToFound) => false,
         _ => true,
     }
 }

@@ -11,8 +11,8 @@ use roundel_base::time::Time;
 
 use super::Health;
 use super::guest::{BUCKETS_MAX, OPEN_KEY};
-use super::problem::Refusal;
 use crate::Service;
+use roundel_base::health::Refusal;
 
 /// A program that has not tried for this long is no longer used. Some run only weekly.
 const AGE_MS_MAX: i64 = 8 * 86_400_000;

@@ -2,7 +2,7 @@
 //!
 //! Only one board knows of a refused upload, of a token's use, or of a mistake in its settings. The
 //! others ask for that. In a large ring they do so only while room is short, a token is near its
-//! expiry or an S3 key is refused. Older releases do not answer.
+//! expiry or an S3 key is refused.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,14 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::call::{Call, Overview, Reply};
 use roundel_base::id::Id;
-use roundel_base::status::BoardStatus;
 use roundel_security::hex;
 
 use super::Health;
-use super::board::{Board, Reader};
-use super::problem::{Problem, Relayed, System};
 use crate::Topic;
 use crate::race;
+use roundel_base::health::{Board, Reader};
+use roundel_base::health::{Problem, Relayed, System};
 
 /// A survey is reused for this long for each member, since it asks them all.
 const AGE_MAX: Duration = Duration::from_secs(2);
@@ -35,18 +34,16 @@ pub(super) struct Observations {
     is_low: bool,
     is_full: bool,
     token_uses: BTreeMap<String, bool>,
-    #[serde(default)]
     key_uses: super::s3_key::Outcomes,
-    /// The problems of its own settings, image and updates. Earlier releases send only the texts.
-    #[serde(default)]
-    problems: Option<Vec<Relayed>>,
-    texts: Vec<String>,
-    #[serde(default)]
+    /// The problems of its own settings, image and updates.
+    problems: Vec<Relayed>,
+    /// Empty. The last release requires this member.
+    #[serde(skip_deserializing)]
+    texts: [(); 0],
     has_missed_time: bool,
-    #[serde(default)]
     pub(super) has_unused_disk: bool,
-    /// The prefixes that it has refused to unauthenticated clients. Earlier releases refuse none,
-    /// and omit this.
+    /// The prefixes that it has refused to unauthenticated clients. The last release refuses
+    /// none, and omits this.
     #[serde(default)]
     pub(super) refused_reads: Option<Vec<String>>,
 }
@@ -54,16 +51,8 @@ pub(super) struct Observations {
 impl Observations {
     /// Returns the problems of the board that has answered.
     pub(super) fn problems_of(&self, board: &Board) -> Vec<System> {
-        match self.problems.clone() {
-            Some(all) => {
-                Vec::from_iter(all.into_iter().map(|it| System::Relayed(board.clone(), it)))
-            }
-            None => Vec::from_iter(
-                self.texts
-                    .iter()
-                    .map(|it| System::RelayedText(board.clone(), it.clone())),
-            ),
-        }
+        let all = self.problems.iter().cloned();
+        Vec::from_iter(all.map(|it| System::Relayed(board.clone(), it)))
     }
 }
 
@@ -87,13 +76,13 @@ impl Health<'_> {
         let &[is_ample] = Topic::Health.payload(request)? else {
             return None;
         };
-        let (overview, status) = self.ask_board().await.ok()?;
+        let overview = self.ask_board().await.ok()?;
         let reader = Reader {
             me: &Board::own(&overview),
             labels: None,
         };
         let system = self
-            .system_problems(&overview, &status)
+            .system_problems(&overview)
             .into_iter()
             .map(Problem::from);
         let all = system.chain(
@@ -112,8 +101,8 @@ impl Health<'_> {
             is_full: state.room.is_full,
             token_uses: state.token_uses.clone(),
             key_uses: state.key_uses.export(self.service.now().time),
-            texts: problems.iter().map(|it| it.wording.text()).collect(),
-            problems: Some(problems),
+            texts: [],
+            problems,
             has_unused_disk: self.has_unused_disk(),
             has_missed_time: state.has_missed_time,
             refused_reads: Some(self.service.publication().refused()),
@@ -122,7 +111,7 @@ impl Health<'_> {
     }
 
     /// Renews the facts that are old, unless that takes long.
-    pub(super) async fn survey(&self, overview: &Overview, status: &BoardStatus) {
+    pub(super) async fn survey(&self, overview: &Overview) {
         let online = Vec::from_iter(overview.members.iter().map(|it| it.alive));
         let (now, age_max) = (self.service.now().time, AGE_MAX * online.len() as u32);
         let is_recent = |it: &(_, Vec<bool>)| now.since(it.0) < age_max && it.1 == online;
@@ -137,7 +126,7 @@ impl Health<'_> {
         tokio::join!(
             boards,
             histories.refresh(),
-            self.list_visitors(status.admission)
+            self.list_visitors(overview.admission)
         );
     }
 

@@ -1,24 +1,23 @@
 //! Finds the problems of each board's settings, image and hardware.
 
 use roundel_base::call::Overview;
-use roundel_base::problem::Problem as Line;
-use roundel_base::status::BoardStatus;
+use roundel_base::problem::StartupProblem;
 
 use super::Health;
-use super::board::Board;
-use super::problem::{Disk, System};
 use super::report::Report;
+use roundel_base::health::Board;
+use roundel_base::health::{Disk, System};
 
 impl Health<'_> {
     /// Returns the problems of this board's system, which the other boards repeat.
-    pub(super) fn system_problems(&self, overview: &Overview, status: &BoardStatus) -> Vec<System> {
+    pub(super) fn system_problems(&self, overview: &Overview) -> Vec<System> {
         let env = self.service.env();
         let has_image = env.installer.machine().is_some();
         let network = (self.service.shared.network_problem.get()).and_then(|it| it());
         let lines = env
             .system_problems()
             .into_iter()
-            .chain(network.and_then(|it| Line::from_line(&it)));
+            .chain(network.and_then(|it| StartupProblem::from_line(&it)));
         let last_update = env.installer.image().and_then(|it| it.last_update);
         let rolled_back =
             last_update.filter(|it| it.outcome == "back" && !self.state().is_update_dismissed);
@@ -27,9 +26,13 @@ impl Health<'_> {
                 .trouble()
                 .map(|it| System::NoScripts(it.to_string())),
             // On an SD card, the scripts for disks report old stores.
-            (status.has_foreign_store && !has_image).then_some(System::ForeignStore),
-            status.wear_count.map(|_| System::DiskWorn { has_image }),
-            status
+            (overview.health.has_foreign_store && !has_image).then_some(System::ForeignStore),
+            overview
+                .health
+                .wear_count
+                .map(|_| System::DiskWorn { has_image }),
+            overview
+                .health
                 .is_disk_slow
                 .then_some(System::DiskSlow { has_image }),
             rolled_back.map(|it| System::UpdateRolledBack {

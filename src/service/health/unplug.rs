@@ -67,7 +67,7 @@ pub(crate) fn unplug_reason(risk: Option<&Risk>) -> String {
 
 /// Returns which service stops without this board, even though no data is lost.
 pub(crate) fn unplug_caveat(overview: &Overview) -> Option<String> {
-    let files = super::status_of(overview).router_misses.map(
+    let files = overview.router_misses.map(
         |_| "backups stop unless you shut it down first, because no router answers the boards",
     );
     let all = Vec::from_iter(

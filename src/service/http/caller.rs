@@ -439,6 +439,3 @@ impl Service {
         to_raw_value(&challenge).expect("a challenge can be written as JSON")
     }
 }
-
-#[doc(hidden)]
-pub use self::AccessPolicy as Entrance;

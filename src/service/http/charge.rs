@@ -40,7 +40,7 @@ impl Service {
         Source::new(request.from.ip(), is_exempt, entry.caller())
     }
 
-    /// As [`Service::attend`], within the limits of the request's source.
+    /// Answers a request within the limits of its source.
     pub fn attend_charged<'a>(
         &'a self,
         request: &'a Request,

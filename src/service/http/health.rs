@@ -41,7 +41,7 @@ impl Service {
         let ready = state == NodeState::Active
             && report
                 .as_ref()
-                .is_some_and(|it| it.status.activity != Activity::Out)
+                .is_some_and(|it| it.overview.activity != Activity::Out)
             && matches!(store, "open" | "read-only" | "diskless");
         let at_startup = || self.env().system_problems().len();
         let health = Health {

@@ -308,6 +308,8 @@ fn write_board_metrics(page: &mut String, report: &Report) {
             "under_replicated" => health.under_replicated,
             "diskless" => (health.store == "diskless").into(),
             "safe_to_unplug" => health.risk.is_none().into(),
+            "store_disk_bytes" => health.disk_bytes,
+            "store_free_bytes" => health.free_bytes,
             "problems" => report.entries.len() as u64,
             other => counted(other),
         };

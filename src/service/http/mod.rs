@@ -32,9 +32,7 @@ mod metrics;
 mod notation;
 pub mod path;
 mod privacy;
-#[doc(hidden)]
 pub mod proxy;
-#[doc(hidden)]
 pub mod revocation;
 mod route;
 pub mod streamed;

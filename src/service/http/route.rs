@@ -40,12 +40,7 @@ impl Service {
         })
     }
 
-    /// As [`Service::handle`], for an authenticated sender and without the limits of its source.
-    pub fn attend<'a>(&'a self, request: &'a Request, entry: Entry) -> BoxFuture<'a, Answer> {
-        Box::pin(self.attend_in_place(request, entry))
-    }
-
-    /// As [`Service::attend`], without an allocation.
+    /// Answers a request without an allocation.
     pub(super) async fn attend_in_place(&self, request: &Request, entry: Entry) -> Answer {
         let principal = match entry.principal {
             Ok(principal) => principal,

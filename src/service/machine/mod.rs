@@ -15,7 +15,7 @@ pub use storage::Storage;
 pub(crate) use storage::TaskState;
 
 use crate::Environment;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 
 /// The interface to root's scripts. No method waits for a disk or for a script.
 pub trait Machine: Send + Sync {
@@ -23,7 +23,7 @@ pub trait Machine: Send + Sync {
     fn report(&self) -> Report;
 
     /// Returns the current problems of the disks.
-    fn problems(&self) -> Vec<Problem>;
+    fn problems(&self) -> Vec<StartupProblem>;
 
     /// Returns the software on the SD card.
     fn software(&self) -> Software {
@@ -45,7 +45,6 @@ pub trait Machine: Send + Sync {
     ///
     /// # Errors
     /// As for [`Machine::send`].
-    #[doc(hidden)]
     fn erase_board(&self) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -113,7 +112,7 @@ pub struct Report {
 
 impl Environment {
     /// Returns the current problems of the disks, followed by those found at startup.
-    pub(crate) fn system_problems(&self) -> Vec<Problem> {
+    pub(crate) fn system_problems(&self) -> Vec<StartupProblem> {
         let of_disks = self.installer.machine().map(Machine::problems);
         [&of_disks.unwrap_or_default()[..], &self.problems].concat()
     }

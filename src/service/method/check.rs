@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use super::argument::{Args, flag};
 use super::shape::{json, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
-use crate::health::describe_finding;
+use crate::health::describe;
 use crate::{Environment, Failure};
 use roundel_base::call::{Call, Reply};
+use roundel_base::health::{Board, Problem};
 use roundel_base::integrity::{Action, BoardData, Finding, shown_name};
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::{Item, Key};
 
 /// Bytes of names in one result. Each board lists at most half as many.
@@ -39,7 +39,7 @@ pub(super) const METHODS: &[Method] = &[
                     true => Action::Report,
                     false => Action::Probe,
                 };
-                Ok(Call::Check(InternalCall::Survey(action)))
+                Ok(Call::Survey(action))
             },
             result,
         },
@@ -76,39 +76,37 @@ pub(super) const METHODS: &[Method] = &[
 
 fn call(args: &Args<'_>) -> Result<Call, Failure> {
     let action = args.text_of("action")?;
-    Ok(Call::Check(match action.as_deref().unwrap_or("list") {
-        "list" => InternalCall::Survey(Action::List),
-        "scrub" => InternalCall::Survey(Action::Scrub),
-        "accept" => InternalCall::Survey(Action::Accept),
+    Ok(match action.as_deref().unwrap_or("list") {
+        "list" => Call::Survey(Action::List),
+        "scrub" => Call::Survey(Action::Scrub),
+        "accept" => Call::Survey(Action::Accept),
         "restore" if args.text_of("prefix")?.is_none() => {
             return Err(Failure::params(
                 "restore needs a 'prefix'; \"\" restores every record",
             ));
         }
-        "restore" => InternalCall::Survey(Action::Restore(args.prefix()?)),
+        "restore" => Call::Survey(Action::Restore(args.prefix()?)),
         "aside" => {
             let invalid = || Failure::params("parameter 'after' must be the 'next' of a page");
             let after = args.base64("after")?;
-            InternalCall::Aside(
+            Call::ListAside(
                 after
                     .map(|it| Key::from_bytes(&it).ok_or_else(invalid))
                     .transpose()?,
             )
         }
-        "dismiss" if args.text_of("report")?.as_deref() == Some("renamed") => {
-            InternalCall::DismissRemarks
-        }
+        "dismiss" if args.text_of("report")?.as_deref() == Some("renamed") => Call::DismissRemarks,
         "dismiss" => match serde_json::from_value(json!(args.text_of("report")?)) {
-            Ok(event) => InternalCall::Survey(Action::Dismiss(event)),
+            Ok(event) => Call::Survey(Action::Dismiss(event)),
             Err(_) => {
                 let reason = "dismiss needs a 'report': board, records, files, renamed or update";
                 return Err(Failure::params(reason));
             }
         },
-        "carry_on" => InternalCall::CarryOn,
-        "resume" => InternalCall::Resume,
+        "carry_on" => Call::CarryOn,
+        "resume" => Call::Resume,
         "file_replicas" => match args.number("replicas", 2_u8, 3)? {
-            Some(count) => InternalCall::Survey(Action::AcceptTwoReplicas(count == 2)),
+            Some(count) => Call::Survey(Action::AcceptTwoReplicas(count == 2)),
             None => return Err(Failure::params("file_replicas needs 'replicas': 2 or 3")),
         },
         _ => {
@@ -117,12 +115,12 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
                  resume, carry_on or file_replicas",
             ));
         }
-    }))
+    })
 }
 
 fn result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
     json(&match reply {
-        Reply::Check(InternalReply::Boards(boards)) => survey(&boards),
+        Reply::Boards(boards) => survey(&boards),
         Reply::Page { items, next, .. } => {
             let row = |Item { key, record }: &Item| {
                 Some(json!({"name": shown_name(key)?, "time_ms": record.version.stamp.wall_ms()}))
@@ -180,11 +178,15 @@ fn board_row(board: &BoardData) -> Value {
     } else {
         "verified"
     };
+    let text = |it: &Finding| {
+        let problem = Problem::of_finding(Board::parse(name), it.clone());
+        describe(&problem, &Board::default())
+    };
     let problems = data
         .findings
         .iter()
         .filter(|it| !matches!(it, Finding::FullAsAccepted | Finding::Kept(..)))
-        .map(|it| describe_finding(name, it));
+        .map(text);
     let kept = data
         .findings
         .iter()
@@ -192,6 +194,6 @@ fn board_row(board: &BoardData) -> Value {
     json!({"id": id, "name": name, "state": state, "busy": data.is_busy,
         "percent": data.scrub_percent, "verified_ms": data.verified_ms,
         "damage_found": data.damage_count, "set_aside": data.aside_count,
-        "kept": kept.map(|it| describe_finding(name, it)),
+        "kept": kept.map(text),
         "problems": problems.collect::<Value>()})
 }

@@ -3,6 +3,7 @@
 
 use roundel_base::program::Kind;
 
+use super::ServiceMethod;
 use super::program::{NAME, method, remove};
 use super::{Method, Param, ProgramMethod, Run, Scope, Takes};
 
@@ -50,7 +51,7 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: "{kept}",
         doc: "Stops reporting a secret that is older than a revocation.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::KeepCredential),
     },
     Method {
         name: "get_published",
@@ -60,7 +61,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[]),
         result: "{prefixes: […]}",
         doc: "Lists the prefixes of the keys that unauthenticated clients may read.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::GetPublished),
     },
     Method {
         name: "set_published",
@@ -73,7 +74,7 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: "{prefix, public, prefixes: […]}",
         doc: "Lets unauthenticated clients read the keys with a prefix, or keeps those private.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::SetPublished),
     },
     Method {
         name: "set_proxy_trust",
@@ -83,7 +84,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[Param::required("on", "true or false")]),
         result: "{on}",
         doc: "Gives forwarded requests the rights of their proxy's address, or takes those away.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::SetProxyTrust),
     },
     method(
         "create_hook",
@@ -156,7 +157,7 @@ pub(super) const METHODS: &[Method] = &[
         )]),
         result: "{id, pem, old}",
         doc: "Returns the ring's certificate authority, with which clients verify every board.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::GetAuthority),
     },
     Method {
         name: "drop_old_certificates",
@@ -166,7 +167,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[]),
         result: "{dropped}",
         doc: "Ends the self-signed certificates that updated boards have kept.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::DropOldCertificates),
     },
     method(
         "set_certificate",

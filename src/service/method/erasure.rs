@@ -1,5 +1,6 @@
 //! The methods that erase a board. `service/erasure` implements them.
 
+use super::ServiceMethod;
 use super::{Method, Param, Run, Scope, Takes};
 
 /// The methods for erasing.
@@ -13,7 +14,7 @@ pub(super) const METHODS: &[Method] = &[
         result: "{node, name, url, powers_off, plan: {leaves, discards, refusal, warnings}, \
                  progress: {state, fault?}}",
         doc: "Shows what erasing this board would do, and how far it has come.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::GetErasure),
     },
     Method {
         name: "retire_board",
@@ -23,7 +24,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[]),
         result: "{accepted}",
         doc: "Starts an orderly leave, and returns at once. get_erasure has its progress.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::RetireBoard),
     },
     Method {
         name: "erase_board",
@@ -36,6 +37,6 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: "{accepted}",
         doc: "Makes this board leave its ring, and then overwrites its data, keys and identity.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::EraseBoard),
     },
 ];

@@ -1,6 +1,7 @@
 //! The methods for the ring's address and for one board of two that carries on. `service/failover`
 //! implements them.
 
+use super::ServiceMethod;
 use super::{Method, Param, Run, Scope, Takes};
 
 const RESULT: &str =
@@ -16,7 +17,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[]),
         result: RESULT,
         doc: "Reports the ring's address, and whether one board of two serves the files alone.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::GetFailover),
     },
     Method {
         name: "set_failover",
@@ -36,6 +37,6 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: RESULT,
         doc: "Sets the ring's address, or switches failover on or off.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::SetFailover),
     },
 ];

@@ -29,8 +29,9 @@ pub enum FileMethod {
     DropUploads,
     /// `sum_objects`.
     SumObjects,
+    /// `resolve_paths`.
+    ResolvePaths,
     /// A method for the history of buckets.
-    #[doc(hidden)]
     History(HistoryMethod),
 }
 
@@ -141,7 +142,7 @@ pub(super) const METHODS: &[Method] = &[
         result: "{paths: [{key, kind, below_file}], checked, synced_ms}",
         doc: "Finds the stored spelling of paths, and whether each is a file or a folder. It needs \
               the rights of list_objects.",
-        run: Run::BY_NAME,
+        run: Run::File(FileMethod::ResolvePaths),
     },
     method(
         "get_object",

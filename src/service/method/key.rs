@@ -7,14 +7,14 @@ use std::borrow::Cow;
 use serde::Serialize;
 
 use crate::{Environment, Failure};
-use roundel_base::activity::{Exclusion, KeyCall};
+use roundel_base::activity::Exclusion;
 use roundel_base::call::{Call, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::keys::{CodeView, Digits, KeyName, KeyView};
 use roundel_security::hex;
 
+use super::ServiceMethod;
 use super::argument::Args;
 use super::shape::{FingerprintRow, json, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
@@ -105,7 +105,7 @@ pub(super) const METHODS: &[Method] = &[
         )]),
         result: "{names: […]}",
         doc: "Stops reporting the other rings of this name that are on the LAN now.",
-        run: Run::BY_NAME,
+        run: Run::Service(ServiceMethod::KeepApart),
     },
     Method {
         name: "make_join_code",
@@ -185,7 +185,7 @@ pub(super) const METHODS: &[Method] = &[
         run: Run::Board {
             call: |args| {
                 Ok(match super::flag(args, "now")? {
-                    true => Call::Check(InternalCall::Key(KeyCall::RotateNow)),
+                    true => Call::RotateNow,
                     false => Call::Rotate { without: None },
                 })
             },
@@ -236,7 +236,7 @@ pub(super) const METHODS: &[Method] = &[
         result: "{nodes: [{id, name, state}]}",
         doc: "Lists the boards that were `removed` or `revoked`.",
         run: Run::Board {
-            call: |_| Ok(Call::Check(InternalCall::Key(KeyCall::Excluded))),
+            call: |_| Ok(Call::Excluded),
             result: former_boards_result,
         },
     },
@@ -249,7 +249,7 @@ pub(super) const METHODS: &[Method] = &[
         result: RESULT,
         doc: "Makes a revoked board a ring of its own, with its data, a new id and a new key.",
         run: Run::Board {
-            call: |_| Ok(Call::Check(InternalCall::Key(KeyCall::StartNewRing))),
+            call: |_| Ok(Call::StartNewRing),
             result: key_state_result,
         },
     },
@@ -336,7 +336,7 @@ fn join_code_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
 }
 
 fn former_boards_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
-    let Reply::Check(InternalReply::Excluded(boards)) = reply else {
+    let Reply::Excluded(boards) = reply else {
         return Err(unexpected_reply());
     };
     let rows = boards.iter().filter_map(|board| {

@@ -45,7 +45,6 @@ pub(crate) use bucket::page_result;
 pub use bucket::{check_value_size, value as put_value};
 pub use council::CouncilMethod;
 pub use file::{FileMethod, HistoryMethod};
-#[doc(hidden)]
 pub(crate) use label::{Label, labels};
 pub(crate) use merge::{ADD_COUNT, count, mutate, replacement};
 pub use notify::NotifyMethod;
@@ -54,9 +53,9 @@ pub use roundel_base::access::Scope;
 pub use shape::unexpected_reply;
 pub(crate) use shape::{json as encode_result, standing, type_name};
 pub use site::SiteMethod;
-#[doc(hidden)]
 pub use state::awaits_admission;
-pub(crate) use state::{View, events, is_waiting_to_join, node_events, render_view};
+pub(crate) use state::node_events;
+pub(crate) use state::{View, events, is_waiting_to_join, render_view};
 pub(crate) use watch::watches_one_key;
 
 use roundel_base::call::{Call, Reply};
@@ -119,6 +118,8 @@ pub enum Run {
     },
     /// The service computes the result itself.
     Here(fn(&Environment, &Args<'_>) -> Outcome),
+    /// The method needs the whole service; `rpc/handler` starts it.
+    Service(ServiceMethod),
     /// The method runs asynchronously outside the board, for example to write files.
     Later(fn(&Environment, &Args<'_>) -> Result<Later, Failure>),
     /// The method concerns scripts; `service/program` implements it.
@@ -133,11 +134,25 @@ pub enum Run {
     Notify(NotifyMethod),
 }
 
-impl Run {
-    /// For a method that needs the service. [`Run`] is released and gains no variant, so the core
-    /// or a front end provides the implementation under the method's name (`rpc/handler`).
-    #[doc(hidden)]
-    pub const BY_NAME: Run = Run::Here(|_, _| Err(not_served()));
+/// A method that needs the whole service.
+#[derive(Clone, Copy, Debug)]
+pub enum ServiceMethod {
+    ConfirmSheet,
+    DropOldCertificates,
+    EraseBoard,
+    GetAuthority,
+    GetBackups,
+    GetErasure,
+    GetFailover,
+    GetNodeEvents,
+    GetPublished,
+    KeepApart,
+    KeepCredential,
+    RetireBackup,
+    RetireBoard,
+    SetFailover,
+    SetProxyTrust,
+    SetPublished,
 }
 
 pub(crate) fn not_served() -> Failure {
@@ -325,10 +340,6 @@ impl Table {
         page.replace("\"|\"", "\"\\|\"")
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::ProgramMethod as Verb;
 
 #[cfg(test)]
 mod tests {

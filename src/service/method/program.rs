@@ -54,11 +54,8 @@ pub enum ProgramMethod {
     ListS3Keys,
     /// Removes an S3 key.
     RemoveS3Key,
-    #[doc(hidden)]
     SetCertificate,
-    #[doc(hidden)]
     GetCertificate,
-    #[doc(hidden)]
     RemoveCertificate,
 }
 

@@ -19,7 +19,7 @@ use roundel_base::keys::Fingerprint;
 use roundel_base::member::Standing;
 use roundel_base::merge::{Kind, kind_of};
 use roundel_base::mount::Mount;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_base::strong::request::LeaseInfo;
 use roundel_base::version::Version;
 use roundel_telemetry::operation::{self, Operation, Operations};
@@ -217,7 +217,7 @@ pub(super) struct OwnRow<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) waiting_to_join: bool,
     /// Problems found at startup.
-    pub(super) problems: &'a [Problem],
+    pub(super) problems: &'a [StartupProblem],
     /// The image, if the board was booted from one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) image: Option<Image>,
@@ -451,7 +451,12 @@ impl<'a> StatsRow<'a> {
             unplug_caveat: health::unplug_caveat(overview),
             problems: health::problems(overview),
             store: &health.store,
-            counters: overview.counters.iter().copied().collect(),
+            counters: (overview.counters.iter().copied())
+                .chain([
+                    ("store_disk_bytes", health.disk_bytes),
+                    ("store_free_bytes", health.free_bytes),
+                ])
+                .collect(),
             memory_bytes: (env.memory_bytes)(),
             written_bytes: (env.written_bytes)(),
             operations: operation::read().into(),

@@ -12,6 +12,7 @@ use roundel_base::call::{Call, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 
+use super::ServiceMethod;
 use super::argument::Args;
 use super::label::labels;
 use super::shape::{
@@ -96,7 +97,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[Param::optional("after", "an event's sequence number")]),
         result: "{events: [{number, uptime_ms, time_ms, event, node, text, name?}]}",
         doc: "Shows recent events in the ring, as observed by this board since it started.",
-        run: Run::Here(|env, args| node_events(env, args, false)),
+        run: Run::Service(ServiceMethod::GetNodeEvents),
     },
     Method {
         name: "get_node_config",
@@ -148,7 +149,7 @@ pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) ->
                 medium: env.medium.as_ref(),
                 problems: &env.system_problems(),
                 clock_set: (env.entrance.is_clock_set)(),
-                activity: crate::health::status_of(overview).activity.as_str(),
+                activity: overview.activity.as_str(),
                 waiting_to_join: is_waiting_to_join(env, overview),
                 image: env.installer.image(),
             }),
@@ -173,7 +174,7 @@ pub(crate) fn is_waiting_to_join(env: &Environment, overview: &Overview) -> bool
 fn asks(env: &Environment, overview: &Overview) -> bool {
     match env.entrance.keys.borrow().access {
         Access::Provisional => true,
-        Access::Closed => crate::health::status_of(overview).admission.is_asking,
+        Access::Closed => overview.admission.is_asking,
         Access::Keyed | Access::Open => false,
     }
 }
@@ -183,8 +184,7 @@ pub fn awaits_admission(env: &Environment, overview: &Overview) -> bool {
     let is_outside = |(cluster, id, _): &(Name, Id, _)| {
         *cluster == env.cluster_name && overview.members.iter().all(|it| it.id != *id)
     };
-    crate::health::status_of(overview).admission.is_asking
-        && (env.discovered)().iter().any(is_outside)
+    overview.admission.is_asking && (env.discovered)().iter().any(is_outside)
 }
 
 /// Implements `get_node_events`. With `hides_names`, no event names a key or a bucket.

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use crate::health;
 use crate::{Environment, Failure};
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
+use roundel_base::health::Board;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::bounds;
@@ -506,8 +507,7 @@ fn state_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
         bytes: view.bytes,
         leases: view.leases,
         reason: voters
-            .trouble(Id::short)
-            .as_ref()
-            .map(health::describe_problem),
+            .problem(Board::unnamed)
+            .map(|it| health::describe(&it, &Board::default())),
     })
 }

@@ -31,8 +31,6 @@ pub(super) struct Ledger {
     pub(super) outboxes: BTreeMap<String, Outbox>,
     /// The buckets that lack an expected write, with the time of their last one.
     pub(super) stale: BTreeMap<String, u64>,
-    /// The buckets whose job has reported a fault, with the words that earlier releases show.
-    pub(super) faults: BTreeMap<String, String>,
 }
 
 impl Ledger {

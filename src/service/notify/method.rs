@@ -15,11 +15,11 @@ use super::definition::{Expectation, TARGETS_MAX, Target};
 use super::format::{Event, Format};
 use crate::Failure;
 use crate::context::CallContext;
-use crate::health::problem::SecretKind;
 use crate::method::{Args, NotifyMethod, Outcome};
 use crate::program::device::{Post, canonical_fingerprint};
 use crate::program::{definition_name, to_json};
 use crate::setting::Setting;
+use roundel_base::health::SecretKind;
 
 const URL_BYTES_MAX: usize = 2_048;
 const AFTER_S_DEFAULT: u64 = 120;

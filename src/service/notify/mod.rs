@@ -26,10 +26,10 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use roundel_base::call::Overview;
 use roundel_base::sync::lock;
 use roundel_script::BoxFuture;
 
+use crate::health::Evented;
 use crate::{Service, race};
 use definition::{Definitions, Target};
 use ledger::Ledger;
@@ -118,8 +118,8 @@ pub async fn run(service: Service, store: impl LedgerStore, fallback: FallbackTa
     }
 }
 
-/// Returns the overview with every problem of `status`, and with the room for files.
-pub async fn health(service: &Service) -> Option<Box<Overview>> {
+/// Returns the state of which UPnP's events are made.
+pub async fn health(service: &Service) -> Option<Evented> {
     service.health().evented().await
 }
 

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use super::format::{Event, Undelivered};
 use super::problem::Problems;
-use crate::health::problem::NOTICE;
-use crate::health::{OUTAGE, Wording};
+use roundel_base::health::NOTICE;
+use roundel_base::health::{OUTAGE, Wording};
 
 const REPEAT_S: u64 = 7 * 86_400;
 const QUIET_S: u64 = 3_600;

@@ -12,10 +12,11 @@ use roundel_proto::schedule::zone;
 use super::Notifier;
 use super::definition::TARGETS_MAX;
 use super::format::Format;
-use crate::health::problem::{Access, Backup, Table};
-use crate::health::{Board, OUTAGE, Reader, Report, Wording};
+use crate::health::Report;
 use crate::method::labels;
 use crate::program::ring_zone;
+use roundel_base::health::{Access, Backup, Table};
+use roundel_base::health::{Board, OUTAGE, Reader, Wording};
 
 /// A target is a problem after this many failures in a row.
 const FAILURES_MAX: u32 = 5;
@@ -26,14 +27,11 @@ const TEXT_BYTES_MAX: usize = 1_000;
 pub(super) struct Problems {
     /// All sentences of each, by key.
     pub(super) texts: BTreeMap<String, String>,
-    /// The address of each on the web page of a board that sees it. Older releases send none.
-    #[serde(default)]
+    /// The address of each on the web page of a board that sees it.
     pub(super) links: BTreeMap<String, String>,
-    /// The headline and the advice of each. Older releases send none.
-    #[serde(default)]
+    /// The headline and the advice of each.
     pub(super) summaries: BTreeMap<String, String>,
-    /// The parts of each text. Older releases send none.
-    #[serde(default)]
+    /// The parts of each text.
     pub(super) wordings: BTreeMap<String, Wording>,
     /// As [`Report::undecided`].
     pub(super) undecided: Vec<String>,
@@ -90,12 +88,6 @@ impl Notifier<'_> {
     pub(crate) fn add_problems(&self, report: &mut Report) {
         let (definitions, ledger) = (self.definitions(), self.ledger());
         for name in definitions.expectations.into_iter().map(|it| it.bucket) {
-            let has_record = self.service.backups().has_record(&name);
-            let fault = ledger.faults.get(&name).filter(|_| !has_record);
-            report.add_all(fault.map(|text| Backup::FailedEarlier {
-                bucket: name.clone(),
-                text: text.clone(),
-            }));
             if let Some(written_ms) = ledger.stale.get(&name) {
                 report.add(Backup::Overdue {
                     bucket: name,
@@ -144,7 +136,7 @@ impl Notifier<'_> {
             problems.add(&key, &alert.wording);
         }
         problems.undecided.clone_from(&report.undecided);
-        problems.is_isolated = report.status.uplink.is_isolated;
+        problems.is_isolated = report.overview.uplink.is_isolated;
         problems
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The sender is the first online board that answers, in the order of their ids, rotated by the
 //! ledger's turn. Each request and each answer carries the ledger, and the sender passes it on
-//! before and after a delivery. Each side of a split has a sender. Older releases do not answer.
+//! before and after a delivery. Each side of a split has a sender.
 //!
 //! A board that has lost its own connection takes no part until it has found its peers again.
 
@@ -25,11 +25,12 @@ use super::ledger::Ledger;
 use super::problem::Problems;
 use super::{FallbackTargets, Notifier};
 use crate::Topic;
-use crate::health::problem::Access;
-use crate::health::{Board, OUTAGE, Report};
+use crate::health::Report;
 use crate::program::device::Post;
 use crate::race;
 use crate::rpc::join_all;
+use roundel_base::health::Access;
+use roundel_base::health::{Board, OUTAGE};
 
 /// Leaves room for a resolver that needs its second server.
 const DELIVERY_TIME_MAX: Duration = Duration::from_secs(30);
@@ -71,7 +72,7 @@ impl Notifier<'_> {
             }
             pause = definitions.period();
             // A board that has just started must first meet the others, who know what was sent.
-            if overview.uptime < 3 * pause || report.status.uplink.is_cut_off {
+            if overview.uptime < 3 * pause || report.overview.uplink.is_cut_off {
                 continue;
             }
             let surveyed = self.survey(&report).await;
@@ -190,7 +191,7 @@ impl Notifier<'_> {
         let (mut problems, mut written) = Default::default();
         if wants_problems {
             let report = Box::pin(self.service.health().report(Caller::Owner)).await;
-            problems = self.collect(&report.ok().filter(|it| !it.status.uplink.is_cut_off)?);
+            problems = self.collect(&report.ok().filter(|it| !it.overview.uplink.is_cut_off)?);
             written = std::mem::take(&mut *lock(&self.state.written));
         }
         let ledger = self.ledger().clone();
@@ -304,7 +305,7 @@ impl Notifier<'_> {
 
 /// Returns whether the board reaches no peer, and no longer its router.
 fn may_be_unplugged(report: &Report) -> bool {
-    report.status.uplink.is_isolated && report.status.uplink.has_had_router
+    report.overview.uplink.is_isolated && report.overview.uplink.has_had_router
 }
 
 /// Remembers the targets while the board has them, and supplies them once its disk has failed.

@@ -73,7 +73,6 @@ impl Notifier<'_> {
             let (all, before) = (self.definitions().expectations, std::mem::take(&mut due));
             let is_watched = |bucket: &String| all.iter().any(|it| it.bucket == *bucket);
             self.ledger().stale.retain(|it, _| is_watched(it));
-            self.ledger().faults.retain(|it, _| is_watched(it));
             for expectation in all {
                 let key = (expectation.bucket.clone(), expectation.time_ms);
                 let is_written = lock(&self.state.written).remove(&key.0);
@@ -87,20 +86,10 @@ impl Notifier<'_> {
         }
     }
 
-    /// Records the fault that the bucket's job has reported, for boards of earlier releases.
     /// Returns the time of the last good backup if later ones do not count.
     async fn judge_report(&self, bucket: &BucketName) -> Result<Option<u64>, ObjectError> {
         let backups = self.service.backups();
         let report = backups.report(bucket).await?.unwrap_or_default();
-        // The report may have arrived at such a board.
-        backups.read_again(bucket);
-        let text = (report.fault.as_ref().map(|it| it.words()))
-            .map(|(state, details)| format!("{state}. {details}"));
-        let mut ledger = self.ledger();
-        if ledger.faults.remove(bucket.as_str()) != text {
-            ledger.note_change();
-        }
-        (ledger.faults).extend(text.map(|it| (bucket.to_string(), it)));
         Ok(report.fault.and(report.good_ms))
     }
 

@@ -19,9 +19,7 @@ use serde_json::value::RawValue;
 use tokio::sync::Notify;
 
 use roundel_base::access::{Access, Scope};
-use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, CallError, Unavailability};
-use roundel_base::internal::InternalCall;
 use roundel_base::member::RingMode;
 
 pub use published::Publication;
@@ -94,9 +92,9 @@ impl Ownership<'_> {
     /// Confirms the ring after its first password was stored, without the boards that are offline.
     /// If that fails, the ring is closed, and the upkeep confirms it later.
     pub(crate) async fn on_first_password(&self) {
-        let is_released = (self.0.status().await).is_ok_and(|it| it.admission.is_released);
+        let is_released = (self.0.overview().await).is_ok_and(|it| it.admission.is_released);
         if !is_released && self.confirm(Call::Confirm { seen: None }).await.is_err() {
-            let _ = self.call(KeyCall::Close).await;
+            let _ = self.call(Call::CloseRing).await;
         }
     }
 
@@ -113,11 +111,11 @@ impl Ownership<'_> {
 
     /// Confirms the ring if that leaves out no member, and splits off no board that waits.
     async fn confirm_with_all(&self) -> Result<(), CallError> {
-        let (overview, status) = (self.0.overview().await?, self.0.status().await?);
-        if status.admission.is_released || awaits_admission(self.0.env(), &overview) {
+        let overview = self.0.overview().await?;
+        if overview.admission.is_released || awaits_admission(self.0.env(), &overview) {
             return Err(CallError::unavailable(WAITING));
         }
-        let call = Call::Check(InternalCall::Key(KeyCall::ConfirmAll));
+        let call = Call::ConfirmAll;
         self.confirm(call).await
     }
 
@@ -135,8 +133,7 @@ impl Ownership<'_> {
         Ok(())
     }
 
-    async fn call(&self, call: KeyCall) -> Result<(), CallError> {
-        let call = Call::Check(InternalCall::Key(call));
+    async fn call(&self, call: Call) -> Result<(), CallError> {
         self.0.board.call(call).await.map(drop)
     }
 

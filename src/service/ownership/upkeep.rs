@@ -19,10 +19,8 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use roundel_base::access::Access;
-use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::id::Id;
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::time::Time;
 
 use super::Ownership;
@@ -91,14 +89,14 @@ impl Ownership<'_> {
     }
 
     async fn close(&self) -> Result<bool, CallError> {
-        self.call(KeyCall::Close).await.map(|()| false)
+        self.call(Call::CloseRing).await.map(|()| false)
     }
 
     /// Closes the ring if it has files. A member of another release may create some at any time.
     async fn search(&self, may_import: bool) -> Result<bool, CallError> {
         match self.0.objects().has_files().await {
             Ok(true) => return self.close().await,
-            Ok(false) => self.call(KeyCall::ResumePairing).await?,
+            Ok(false) => self.call(Call::ResumePairing).await?,
             Err(_) => return Ok(true),
         }
         self.state().is_searching.store(false, Ordering::Relaxed);
@@ -109,11 +107,11 @@ impl Ownership<'_> {
 
     /// Closes the other members. After a period, also confirms the ring or ends its pairing.
     async fn settle(&self, settling: &mut Settling) -> Result<bool, CallError> {
-        let (overview, status) = (self.0.overview().await?, self.0.status().await?);
+        let overview = self.0.overview().await?;
         let is_alone = overview.members.len() <= 1;
-        settling.is_joining = status.admission.is_released || (settling.is_joining && is_alone);
+        settling.is_joining = overview.admission.is_released || (settling.is_joining && is_alone);
         if settling.is_joining {
-            return Ok(!status.admission.is_released);
+            return Ok(!overview.admission.is_released);
         }
         let mut is_ready = overview.cluster.is_some() && !self.is_on_trial();
         for member in overview.members.iter().filter(|it| it.id != overview.id) {
@@ -128,7 +126,7 @@ impl Ownership<'_> {
             if now.since(since) >= RETURN_TIME || !self.has_former_members().await? {
                 self.confirm_with_all().await?;
             }
-        } else if status.admission.has_pairing_key && !is_alone {
+        } else if overview.admission.has_pairing_key && !is_alone {
             // A key of a closed board lets nobody pair, whatever release the members run.
             self.0.board.call(Call::Rotate { without: None }).await?;
         }
@@ -136,9 +134,9 @@ impl Ownership<'_> {
     }
 
     async fn has_former_members(&self) -> Result<bool, CallError> {
-        let call = Call::Check(InternalCall::Key(KeyCall::Excluded));
+        let call = Call::Excluded;
         let reply = self.0.board.call(call).await?;
-        Ok(matches!(reply, Reply::Check(InternalReply::Excluded(boards)) if !boards.is_empty()))
+        Ok(matches!(reply, Reply::Excluded(boards) if !boards.is_empty()))
     }
 
     /// Returns whether the member is ready. An earlier release answers with an error.

@@ -13,8 +13,8 @@ use super::bucket::KEYS_MAX;
 use super::catalog::{LIMITED, ListedToken, StoredS3Key};
 use crate::Service;
 use crate::health::Report;
-use crate::health::problem::{Access, Table, TokenEnd};
 use crate::setting::Setting;
+use roundel_base::health::{Access, Table, TokenEnd};
 
 /// The owner is warned in the last quarter of a token's life, and at most this long before its end.
 const WARNING_MS_MAX: u64 = 7 * 86_400_000;

@@ -17,9 +17,9 @@ use super::catalog::{PublicBucket, S3Key, StoredS3Key};
 use super::define;
 use super::method::to_json;
 use crate::context::CallContext;
-use crate::health::problem::{Refusal, SecretKind};
 use crate::method::{Args, Outcome};
 use crate::{Failure, Service};
+use roundel_base::health::{Refusal, SecretKind};
 
 /// The random bytes of an access key. With its prefix it has 20 characters, as those of AWS.
 const ACCESS_KEY_BYTES: usize = 9;
@@ -223,7 +223,7 @@ impl Service {
     pub(super) async fn list_s3_keys(&self, context: &CallContext) -> Outcome {
         let exposure = self.secrets().exposure().await;
         let lists = self
-            .call_other_boards("_list_s3_keys", &json!({}), context)
+            .call_other_boards("list_s3_keys", &json!({}), context)
             .await;
         let theirs = lists
             .iter()
@@ -261,7 +261,7 @@ impl Service {
             let params = json!({"access_key": access_key});
             if access_key.starts_with("RR")
                 && !self
-                    .call_other_boards("_remove_s3_key", &params, context)
+                    .call_other_boards("remove_s3_key", &params, context)
                     .await
                     .is_empty()
             {

@@ -37,6 +37,9 @@ impl Service {
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
+        if matches!(callee.target, Target::BuiltIn(_)) {
+            super::name::check_not_taken(self, &alias.method)?;
+        }
         let text = merge(request.params_text, alias.defaults.as_deref());
         let params = text
             .as_deref()
@@ -99,7 +102,10 @@ impl Service {
             Target::BuiltIn(method) => method.name,
         };
         let catalog = self.catalog();
-        match catalog.is_some_and(|catalog| catalog.routes.contains_key(name)) {
+        let has_routes = catalog.is_some_and(|catalog| catalog.routes.contains_key(name));
+        // The routes of a taken name were written for the owner's method.
+        let is_built_in = matches!(callee.target, Target::BuiltIn(_));
+        match has_routes && !(is_built_in && super::name::is_taken(self, name)) {
             true => {
                 self.follow_routes_boxed(name, request, result, context)
                     .await

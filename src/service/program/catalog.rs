@@ -353,8 +353,6 @@ pub(super) struct Catalog {
     each_prefixes: Vec<String>,
     /// The events that triggers or routes subscribe to.
     pub(super) events: Vec<String>,
-    /// Names of the definitions that older boards cannot read; computed on first use.
-    pub(super) needing_protocol_5: OnceLock<Vec<String>>,
     /// The POSIX rule of the ring's time zone.
     pub(super) zone: Option<Arc<str>>,
     /// Definitions that refer to an undefined name, with that name; computed on first use.

@@ -45,7 +45,9 @@ impl Service {
                         None => result(self.env(), &args, self.board.call(call).await?)?,
                     }
                 }
-                Run::Here(_) | Run::Later(_) if change.is_some() => RawValue::NULL.to_owned(),
+                Run::Here(_) | Run::Service(_) | Run::Later(_) if change.is_some() => {
+                    RawValue::NULL.to_owned()
+                }
                 // The methods for programs and files check for a dry run themselves.
                 _ => self.run_method(method, request, context).await?,
             };

@@ -145,7 +145,7 @@ impl Service {
         };
         // No later firing makes up for a delay or an `each` trigger, so these wait out a pause.
         let outlasts_pause = rule.each || matches!(firing.cause, Cause::Delay { .. });
-        let is_paused = |it: &str| self.resolve(it).is_none() && self.is_paused(it);
+        let is_paused = |it: &str| self.resolve(it).is_none() && self.is_defined(it);
         if outlasts_pause && rule.method.as_deref().is_some_and(is_paused) {
             return RunOutcome::Postponed;
         }
@@ -276,6 +276,7 @@ impl Service {
         let Some(method) = &rule.method else {
             return Ok(event.to_owned());
         };
+        super::name::check_not_taken(self, method)?;
         self.count_direct_write(method, context)?;
         let given = rule.params.as_ref().map(|params| Json::from_raw(params));
         let request = Request {

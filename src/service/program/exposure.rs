@@ -15,9 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, CallError, Reply};
-use roundel_base::internal::InternalCall;
 use roundel_base::program::{Definition, Program};
 use roundel_security::password;
 use roundel_wire::jsonrpc::Code;
@@ -26,10 +24,10 @@ use super::method::to_json;
 use super::secret::{self, Secret};
 use crate::context::CallContext;
 use crate::health::Report;
-use crate::health::problem::{Access, SecretKind};
 use crate::method::{Args, Outcome};
 use crate::setting::{Change, Setting, Table};
 use crate::{Failure, Service};
+use roundel_base::health::{Access, SecretKind};
 
 /// The values that are recorded: several for each definition. The oldest is dropped first.
 const DIGESTS_MAX: usize = 1_024;
@@ -158,7 +156,7 @@ impl Secrets<'_> {
 
     /// Adds one problem for each kind of exposed secret, and one for each such target.
     pub(crate) fn add_problems(self, report: &mut Report) {
-        let exposure = self.read(report.status.revoked_count, self.0.env().owner.hash());
+        let exposure = self.read(report.overview.revoked_count, self.0.env().owner.hash());
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for Secret { listed, .. } in exposure.exposed() {
             let group = groups.entry((listed.kind, &listed.outbox)).or_default();
@@ -200,7 +198,7 @@ impl Secrets<'_> {
     /// revocation of a board. To end the current key at once means that it has leaked.
     pub(crate) async fn prepare_rotation(self, call: &Call) {
         let has_leaked = match call {
-            Call::Check(InternalCall::Key(KeyCall::RotateNow)) => true,
+            Call::RotateNow => true,
             Call::Rotate { without: None } => false,
             _ => return,
         };
@@ -260,7 +258,7 @@ impl Secrets<'_> {
     }
 
     async fn revoked_count(self) -> usize {
-        self.0.status().await.map_or(0, |it| it.revoked_count)
+        self.0.overview().await.map_or(0, |it| it.revoked_count)
     }
 
     fn read(self, revoked_count: usize, password: Option<String>) -> Exposure {

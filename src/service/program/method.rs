@@ -11,14 +11,14 @@ use roundel_base::call::{CallError, Reply};
 use roundel_base::limit;
 use roundel_base::program::{Author, Authority, Definition, Kind, Namespace, Program, Slot};
 use roundel_base::sync::lock;
-use roundel_proto::program::new_feature;
 use roundel_script::{BoxFuture, Fault, HostCall, HostReply, Job, RunId};
 use roundel_wire::jsonrpc::{Code, Json};
 
 use super::catalog::{Hook, ListedToken, ZONE, ring_zone};
 use super::define::{self, Check, Draft, code, flag, timeout};
 use super::log::{Line, Run, lasts};
-use super::reconcile::{reconcile, route_of, unpaused};
+use super::name::check_name_available;
+use super::reconcile::{reconcile, route_of};
 use super::run::{JOB, Work, failure};
 use super::schedule;
 use crate::context::CallContext;
@@ -291,7 +291,6 @@ impl Service {
         changes: Vec<(Slot, Option<Definition>)>,
         context: &CallContext,
     ) -> Result<(), Failure> {
-        self.check_boards_can_run(&changes).await?;
         if context.dry.is_some() {
             return Ok(());
         }
@@ -317,38 +316,14 @@ impl Service {
         Ok(())
     }
 
-    /// Refuses a definition that needs protocol 5 while a member, online or not, lacks it. A
-    /// definition that is only paused or resumed is in the program already, and passes.
-    async fn check_boards_can_run(
-        &self,
-        changes: &[(Slot, Option<Definition>)],
-    ) -> Result<(), Failure> {
-        let program = self.env().program.borrow().clone();
-        let found = changes.iter().find_map(|(slot, new)| {
-            let new = new.as_ref()?;
-            let old = program.get(slot.shelf, &slot.name);
-            let is_same = old.is_some_and(|(old, _)| unpaused(&old.text) == unpaused(&new.text));
-            Some((&slot.name, new_feature(new).filter(|_| !is_same)?))
-        });
-        let Some((name, feature)) = found else {
-            return Ok(());
-        };
-        let overview = self.overview().await?;
-        let outdated: Vec<_> = overview.outdated.iter().map(ToString::to_string).collect();
-        if outdated.is_empty() {
-            return Ok(());
-        }
-        Err(Failure::params(format!(
-            "'{name}' uses {feature}, which the older software on {} cannot run; update or remove \
-             those boards, and try again",
-            outdated.join(", ")
-        )))
-    }
-
     async fn set_definition(&self, kind: Kind, args: &Args<'_>, context: &CallContext) -> Outcome {
         let author = self.author(context)?;
-        let mut draft = define::read(kind, args, self.table())?;
+        let mut draft = define::read(kind, args)?;
         let program = self.env().program.borrow().clone();
+        let is_new = program.get(draft.slot.shelf, &draft.slot.name).is_none();
+        if is_new && matches!(kind, Kind::Method | Kind::Alias) {
+            check_name_available(&draft.slot.name, self.table())?;
+        }
         let cluster = &self.env().cluster_name;
         reconcile(std::slice::from_mut(&mut draft), &program, cluster, false)?;
         self.pin_devices(std::slice::from_mut(&mut draft)).await;
@@ -426,7 +401,7 @@ impl Service {
             let setter = self.table().find(setter).expect("each list has a method");
             for (index, entry) in entries.into_iter().enumerate() {
                 let read = Args::of(setter, Json::from_raw(entry))
-                    .and_then(|args| define::read(kind, &args, self.table()));
+                    .and_then(|args| define::read(kind, &args));
                 let one = read.map_err(|failure| failure.in_entry(list, index + 1))?;
                 check_new(&draft, &one)?;
                 draft.push(one);
@@ -434,7 +409,7 @@ impl Service {
         }
         let zone = args.text_of("zone")?;
         if zone.as_ref().is_some_and(|zone| !zone.is_empty()) {
-            draft.push(define::read(Kind::Zone, args, self.table())?);
+            draft.push(define::read(Kind::Zone, args)?);
         }
         let (replace, dry) = (flag(args, "replace")?, flag(args, "dry")?);
         let program = self.env().program.borrow().clone();

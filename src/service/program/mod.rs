@@ -35,8 +35,8 @@ mod host;
 mod label;
 mod log;
 mod method;
+mod name;
 mod reconcile;
-mod replaceable;
 mod route;
 mod run;
 mod running;
@@ -63,15 +63,15 @@ pub(crate) use define::name as definition_name;
 pub use define::{flag, slot};
 pub use method::to_json;
 pub(crate) use route::params_of;
-#[doc(hidden)]
 pub use show::exported_text;
 
 use self::budget::Budgets;
 use self::catalog::{Alias, Catalog, Script};
-use self::replaceable::{ADDED, is_replaceable};
+pub use self::name::check_name_available;
+use self::name::is_replaceable;
+use super::Service;
 use super::method::Method;
 use super::registry::Registry;
-use super::{Failure, Service};
 
 /// The service's state for running scripts.
 #[derive(Default)]
@@ -172,12 +172,6 @@ impl Service {
         exposure::Secrets(self)
     }
 
-    /// Returns the number of members that are not known to support version 5 of the protocol
-    /// between boards.
-    pub(super) async fn outdated_members(&self) -> Result<usize, Failure> {
-        Ok(self.overview().await?.outdated.len())
-    }
-
     /// Returns the catalog of the current program, or `None` if nothing is defined.
     fn catalog(&self) -> Option<Arc<Catalog>> {
         let program = self.env().program.borrow();
@@ -192,12 +186,11 @@ impl Service {
     }
 
     /// Resolves a name, in this order: a built-in method that cannot be replaced, a script, any
-    /// other built-in method, an alias. An alias precedes the built-in methods in [`ADDED`]. A
-    /// leading underscore selects the built-in method.
+    /// other built-in method, an alias. A leading underscore selects the built-in method.
     pub(super) fn resolve(&self, name: &str) -> Option<Callee> {
         let built_in = self.table().find(name);
         let is_free = match &built_in {
-            Some(method) => is_replaceable(method.name) && !name.starts_with('_'),
+            Some(method) => is_replaceable(method) && !name.starts_with('_'),
             None => true,
         };
         let catalog = if is_free { self.catalog() } else { None };
@@ -211,8 +204,7 @@ impl Service {
         let alias = catalog
             .as_ref()
             .and_then(|catalog| catalog.aliases.get(name));
-        let yields_to_alias = |method: &Method| alias.is_some() && ADDED.contains(&method.name);
-        if let Some(method) = built_in.filter(|method| !yields_to_alias(method)) {
+        if let Some(method) = built_in {
             return Some(Callee {
                 alias: None,
                 target: Target::BuiltIn(method),
@@ -229,9 +221,9 @@ impl Service {
         })
     }
 
-    /// Returns whether a method or alias of this name is defined. Callers use it for a name that
-    /// does not resolve, which then means that the definition is paused.
-    pub(super) fn is_paused(&self, name: &str) -> bool {
+    /// Returns whether a method or alias of this name is defined. If the name does not resolve, the
+    /// definition is paused.
+    pub(super) fn is_defined(&self, name: &str) -> bool {
         let program = self.env().program.borrow().clone();
         let found = program.get(Namespace::Named, name);
         found.is_some_and(|(it, _)| matches!(it.kind, Kind::Method | Kind::Alias))

@@ -59,9 +59,8 @@ pub(super) fn reconcile(
     Ok(())
 }
 
-/// Renders a definition for display. Set `masks_urls` only if no board of the ring would store a
-/// masked URL.
-pub(super) fn displayed(definition: &Definition, masks_urls: bool) -> String {
+/// Renders a definition for display.
+pub(super) fn displayed(definition: &Definition) -> String {
     if let Some(route) = route_of(definition) {
         return text(&Route { rank: 0, ..route });
     }
@@ -78,9 +77,7 @@ pub(super) fn displayed(definition: &Definition, masks_urls: bool) -> String {
         HIDDEN.clone_into(value);
     }
     device.address = None;
-    if masks_urls {
-        device.url = device.url.as_deref().map(mask::url);
-    }
+    device.url = device.url.as_deref().map(mask::url);
     text(&device)
 }
 
@@ -92,7 +89,7 @@ pub(super) fn exported(definition: &Definition) -> String {
             address: None,
             ..device
         }),
-        None => displayed(definition, false),
+        None => displayed(definition),
     }
 }
 

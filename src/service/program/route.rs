@@ -77,6 +77,7 @@ impl Service {
         if !evaluation.passes {
             return Ok(None);
         }
+        super::name::check_not_taken(self, &target.method)?;
         self.count_direct_write(&target.method, context)?;
         let text = Json::from_raw(evaluation.params.as_deref().unwrap_or(result));
         let request = Request {

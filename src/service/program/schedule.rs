@@ -1,7 +1,6 @@
 //! Parses the schedule of a timer, and the time zone of the ring.
 
 use roundel_base::program::{Kind, Program, Weekdays, When};
-use roundel_proto::program::is_plain_rule;
 use roundel_proto::schedule::zone;
 use roundel_wire::jsonrpc::nearest;
 
@@ -51,18 +50,11 @@ pub(super) fn timer(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
             })?;
             let zone = rule.zone.clone().unwrap_or_else(|| "UTC0".into());
             check_zone(&zone)?;
-            Ok(match weekdays.is_none() && is_plain_rule(&zone) {
-                true => When::At {
-                    minute,
-                    zone,
-                    again,
-                },
-                false => When::Weekly {
-                    minute,
-                    zone,
-                    weekdays: weekdays.unwrap_or(Weekdays::ALL),
-                    again,
-                },
+            Ok(When::Weekly {
+                minute,
+                zone,
+                weekdays: weekdays.unwrap_or(Weekdays::ALL),
+                again,
             })
         }
         _ => Err(Failure::params(
@@ -110,7 +102,7 @@ fn inverted_sign(zone: &str) -> Option<String> {
 
 /// Refuses text that is not a zone, and suggests the one that is probably meant.
 pub(super) fn check_zone(text: &str) -> Result<(), Failure> {
-    if is_plain_rule(text) || (text.len() <= ZONE_BYTES_MAX && zone::is_zone(text)) {
+    if text.len() <= ZONE_BYTES_MAX && zone::is_zone(text) {
         return Ok(());
     }
     let names = || zone::names().map(|(name, _)| name);

@@ -14,8 +14,8 @@ use super::define::slot;
 use super::device::url_secrets;
 use crate::Service;
 use crate::certificate::Stored;
-use crate::health::problem::{ExposedSecret, SecretKind};
 use crate::setting::Setting;
+use roundel_base::health::{ExposedSecret, SecretKind};
 
 /// The part of a value's hash that is stored.
 const DIGEST_BYTES: usize = 8;

@@ -26,9 +26,6 @@ impl Service {
             },
             false => Vec::new(),
         };
-        let has_devices = program.definitions().any(|it| it.1.kind == Kind::Device);
-        // An older board would store a masked URL that is pushed back to it.
-        let masks_urls = has_devices && self.outdated_members().await? == 0;
         let mut text = String::from("{");
         for (kind, list, _) in LISTS {
             text.push_str(&format!("\"{list}\":["));
@@ -38,7 +35,7 @@ impl Service {
                 if index > 0 {
                     text.push(',');
                 }
-                let shown = displayed(definition, masks_urls);
+                let shown = displayed(definition);
                 text.push_str(shown.strip_suffix('}').unwrap_or(&shown));
                 let schedule = schedules.iter().find(|schedule| schedule.name == slot.name);
                 let more = serde_json::json!({
@@ -54,11 +51,9 @@ impl Service {
             }
             text.push_str("],");
         }
-        let older: Vec<_> = program.older.iter().map(ToString::to_string).collect();
         text.push_str(&format!(
-            "\"unreadable\":{},\"older\":{}{}}}",
+            "\"unreadable\":{},\"older\":[]{}}}",
             program.unreadable,
-            serde_json::json!(older),
             zone_member(&program)
         ));
         raw(text)

@@ -4,10 +4,8 @@
 //! a route would never run and never fail, and a daily timer would be reported only after three
 //! days.
 
-use roundel_base::call::HealthProblem;
-use roundel_base::endpoint::Name;
+use roundel_base::health::{Problem, Script};
 use roundel_base::program::{Kind, Namespace, Program};
-use roundel_proto::program::new_feature;
 
 use super::catalog::{Alias, Route, Rule, read};
 use super::define::{Draft, RouteTarget};
@@ -16,7 +14,7 @@ use crate::journal::EVENTS;
 
 impl Service {
     /// Returns a problem that lists the active definitions with undefined names, if there are any.
-    pub(crate) fn names_unknown(&self) -> Option<HealthProblem> {
+    pub(crate) fn names_unknown(&self) -> Option<Problem> {
         let catalog = self.catalog()?;
         let unresolved = catalog.unresolved.get_or_init(|| {
             let program = self.env().program.borrow().clone();
@@ -28,29 +26,23 @@ impl Service {
             });
             unresolved.collect()
         });
-        (!unresolved.is_empty()).then(|| HealthProblem::NamesUnknown(unresolved.clone()))
+        (!unresolved.is_empty()).then(|| Script::NamesUnknown(unresolved.clone()).into())
     }
 
-    /// Returns a problem that lists the definitions which the `outdated` boards, lacking protocol
-    /// 5, cannot read.
-    pub(crate) fn definitions_unreadable(&self, outdated: &[Name]) -> Option<HealthProblem> {
-        let catalog = self.catalog().filter(|_| !outdated.is_empty())?;
-        let definitions = catalog.needing_protocol_5.get_or_init(|| {
-            let program = self.env().program.borrow().clone();
-            let new = program
-                .definitions()
-                .filter(|(_, it, _)| new_feature(it).is_some());
-            new.map(|(slot, ..)| slot.name.clone()).collect()
-        });
-        (!definitions.is_empty()).then(|| HealthProblem::DefinitionsUnreadable {
-            boards: outdated.iter().map(Name::to_string).collect(),
-            definitions: definitions.clone(),
-        })
+    /// Returns a problem that lists the definitions whose names are taken, if there are any.
+    pub(crate) fn names_taken(&self) -> Option<Problem> {
+        let names = super::name::taken_names(self);
+        (!names.is_empty()).then(|| Script::NamesTaken(names).into())
     }
 
     /// Returns the warning for a new definition that names an unknown method or has a suspicious
     /// zone.
     pub(super) fn warning(&self, draft: &Draft) -> Option<String> {
+        if matches!(draft.kind, Kind::Method | Kind::Alias)
+            && super::name::is_taken(self, &draft.slot.name)
+        {
+            return Some("this does not run, because a built-in method has its name".to_owned());
+        }
         let program = self.env().program.borrow().clone();
         let zone_warning = super::schedule::warning(draft.kind, &draft.text, &program);
         let Some(name) = self.first_unresolved(&program, draft.kind, &draft.text) else {

@@ -462,7 +462,7 @@ impl Service {
         }
         match (response.outcome, &context.dry) {
             (Ok(result), Some(dry)) => dry.unwrap(result).unwrap_or_else(|| {
-                let reason = "a board with an older release does not support dry runs; update it";
+                let reason = "the other board did not answer as in a dry run";
                 Err(CallError::Internal(reason.into()).into())
             }),
             (Ok(result), None) => Ok(Json::to_raw(result)),

@@ -498,14 +498,13 @@ impl Service {
             Run::File(op) => self.run_file_method(method, op, args, context).await,
             Run::Notify(op) => self.notifier().run_method(op, args, context).await,
             Run::Site(_) | Run::Council(_) => {
-                handler::start(self, method, args, context)
-                    .ok_or_else(not_served)?
-                    .await
+                let mut front_ends = self.front_ends().iter();
+                let outcome =
+                    front_ends.find_map(|it| it.start_method(self, method, args, context));
+                outcome.ok_or_else(not_served)?.await
             }
-            Run::Here(answer) => match handler::start(self, method, args, context) {
-                Some(outcome) => outcome.await,
-                None => answer(self.env(), args),
-            },
+            Run::Service(op) => handler::start(self, op, args, context).await,
+            Run::Here(answer) => answer(self.env(), args),
             Run::Later(begin) => begin(self.env(), args)?.await,
             Run::Board { call, result } => {
                 let call = call(args)?;
@@ -524,7 +523,7 @@ impl Service {
 
     fn unknown_method(&self, name: &str) -> Failure {
         let shown: String = name.chars().take(64).collect();
-        if self.is_paused(name) {
+        if self.is_defined(name) {
             let reason =
                 format!("'{shown}' is paused; resume it with `roundel script resume {shown}`");
             return Failure::new(Code::MethodNotFound, reason);

@@ -3,9 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, Reply};
-use roundel_base::internal::{InternalCall, InternalReply};
 
 use super::{Setting, Settings, Table};
 use crate::method::{Args, Outcome, encode_result, flag, unexpected_reply};
@@ -32,13 +30,12 @@ impl Settings<'_> {
     pub(crate) async fn keep_apart(&self, args: &Args<'_>) -> Outcome {
         let (mut setting, mut names) = (None, Vec::new());
         if !flag(args, "undo")? {
-            let call = Call::Check(InternalCall::Key(KeyCall::Outsiders));
-            let Reply::Check(InternalReply::Outsiders(seen)) = self.0.board.call(call).await?
-            else {
+            let call = Call::OtherRings;
+            let Reply::OtherRings(seen) = self.0.board.call(call).await? else {
                 return Err(unexpected_reply());
             };
             let mut rings = self.separate_rings();
-            for other in seen.rings {
+            for other in seen {
                 rings.retain(|it| *it != other.ring.to_string());
                 rings.push(other.ring.to_string());
                 names.push(other.name.to_string());

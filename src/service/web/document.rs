@@ -14,7 +14,7 @@ use roundel_base::call::{MemberView, Overview, VotersView};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::member::RingMode;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 
 /// The HTML template. Placeholders of the form `{{name}}` are replaced.
 pub(super) static TEMPLATE: LazyLock<String> = LazyLock::new(|| super::embedded::DOCUMENT.text());
@@ -102,7 +102,7 @@ fn banner(access: Access) -> &'static str {
 }
 
 /// Writes the problems found at startup. `assets/health.js` renders them the same way.
-fn write_startup_problems(page: &mut String, problems: &[Problem]) {
+fn write_startup_problems(page: &mut String, problems: &[StartupProblem]) {
     for problem in problems {
         let text = problem.to_string();
         write!(
@@ -259,7 +259,7 @@ mod tests {
         write_current_problems(&mut page, &[]);
         assert_eq!(page, "none");
         page.clear();
-        let problem = Problem::of_file("<a>", Some(2), "b", "c");
+        let problem = StartupProblem::of_file("<a>", Some(2), "b", "c");
         write_startup_problems(&mut page, &[problem]);
         let write_row = "<div data-tone=\"bad\"><p>&lt;a&gt;, line 2: b; c</p></div>";
         assert_eq!(page, write_row);

@@ -1,5 +1,5 @@
-//! Messages for rings with many blocks of files, from protocol 6 on: comparisons by key range or
-//! without blocks, and freeing with a filter of several parts. Not part of the stable interface.
+//! Messages for rings with many blocks of files: comparisons by key range or
+//! without blocks, and freeing with a filter of several parts.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ pub enum BlockMessage {
 /// A step of a comparison, with what it covers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Comparing {
-    /// The step, as older releases send it.
+    /// The step.
     pub body: SyncRequest,
     /// How the pass treats the blocks of files.
     pub blocks: Blocks,

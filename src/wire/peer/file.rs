@@ -1,4 +1,4 @@
-//! Messages about files, from protocol 4 on: the raise, the freeing of blocks, and usage.
+//! Messages about files: the raise, the freeing of blocks, and usage.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use roundel_base::object::StoreUsage;
 /// A message about files. `proto/board/file` describes the protocols.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileMessage {
-    /// Asks whether the receiver can be raised. An older release replies with an error.
+    /// Asks whether the receiver can be raised.
     Probe,
     /// The reply to [`FileMessage::Probe`].
     Ready(bool),
@@ -50,13 +50,10 @@ pub enum FileMessage {
     /// The reply to [`FileMessage::AskUsage`].
     Usage(StoreUsage),
     /// Like [`FileMessage::Probe`], for store format 4.
-    #[doc(hidden)]
     ProbeHistory,
     /// The reply to `ProbeHistory`.
-    #[doc(hidden)]
     ReadyForHistory(bool),
     /// Like [`FileMessage::Raised`], for store format 4.
-    #[doc(hidden)]
     RaisedForHistory,
 }
 

@@ -1,4 +1,4 @@
-//! Messages about the integrity of data, from protocol 6 on. Not part of the stable interface.
+//! Messages about the integrity of data.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,15 +21,15 @@ pub enum IntegrityMessage {
     /// The sender's state, on request or because it has changed.
     Report(Box<Report>),
     /// The sender's state as one of two boards, with its incarnation and a number that rises within
-    /// that. Needs protocol 8.
+    /// that.
     Pair(IncarnationId, u64, Box<PairStatus>),
-    /// The owner tells the receiver to take the mandate. Needs protocol 8.
+    /// The owner tells the receiver to take the mandate.
     CarryOn,
-    /// The sender's store has reached this checkpoint. Needs protocol 8.
+    /// The sender's store has reached this checkpoint.
     Reached(Checkpoint),
-    /// The last checkpoint that the sender has of the receiver. Needs protocol 8.
+    /// The last checkpoint that the sender has of the receiver.
     Seen(Checkpoint),
-    /// The weight of the sender's ring, for a board of another ring. Needs protocol 10.
+    /// The weight of the sender's ring, for a board of another ring.
     Weight(Box<Weight>),
 }
 

@@ -11,12 +11,10 @@
 //! of a message is checked here; `proto/session` and the machines above it decide whether it is
 //! trusted.
 
-#[doc(hidden)]
 pub mod block;
 mod digest;
 pub mod file;
 mod hello;
-#[doc(hidden)]
 pub mod integrity;
 pub mod mark;
 pub mod program;
@@ -93,23 +91,22 @@ pub enum Message {
         /// The response.
         body: SyncResponse,
     },
-    /// 0x04: a message about strong keys. A release without them replies with an error.
+    /// 0x04: a message about strong keys.
     Strong(strong::Strong),
-    /// 0x05: a message about files. A release without them replies with an error.
+    /// 0x05: a message about files.
     File(file::FileMessage),
-    /// 0x07: a message about the program. A release without programs replies with an error.
+    /// 0x07: a message about the program.
     Program(program::Program),
-    /// 0x09, from protocol 5 on: the sender's value of the setting "private".
+    /// 0x09: the sender's value of the setting "private".
     Privacy {
         /// The value.
         privacy: Privacy,
         /// The sender has it on stable storage.
         is_stored: bool,
     },
-    /// 0x0a, from protocol 6 on: a request for the state of a board's data, or its report.
+    /// 0x0a: a request for the state of a board's data, or its report.
     Integrity(integrity::IntegrityMessage),
-    /// 0x0b, from protocol 6 on: a comparison or a freeing cycle in a ring with files.
-    #[doc(hidden)]
+    /// 0x0b: a comparison or a freeing cycle in a ring with files.
     Block(block::BlockMessage),
     /// 0x10, the first frame of each side of a link.
     Hello(Hello),
@@ -477,14 +474,6 @@ fn frame_buffer() -> Vec<u8> {
 fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
     postcard::serialize_with_flavor(value, frame_buffer()).map_err(|_| EncodeError::Layout)
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{
-    OperationKind as Goal, OperationRequest as Operate, OperationResult as Operated,
-    PairingState as Door, PlacementDigest as Agreement, RosterDigest as Knowledge,
-    schedule as duty,
-};
 
 #[cfg(test)]
 mod tests;

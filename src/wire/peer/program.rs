@@ -62,7 +62,3 @@ pub struct Entry {
     /// The definition as encoded by the release that wrote it, or `None` if the name was removed.
     pub body: Option<Bytes>,
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::WireSlot as Place;

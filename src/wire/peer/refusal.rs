@@ -1,5 +1,5 @@
 //! The error reply that replaces a message which cannot be encoded, so that no caller has to wait
-//! for its timeout. Only replies that every release understands are used.
+//! for its timeout.
 
 use super::strong::{Body, ClientReply, Strong};
 use super::{EncodeError, Message, RangePage, ReadResult, RingReply, SyncResponse, WriteResult};

@@ -49,7 +49,7 @@ pub enum ScheduleMessage {
     /// The progress of timers, sent to boards that may have to fire them later.
     Counts(Vec<TimerProgress>),
     /// Like [`ScheduleMessage::Touched`], for triggers that need the value or the reason for a
-    /// removal. Needs protocol 5.
+    /// removal.
     Changed {
         /// A request number, chosen by the sender.
         number: u64,
@@ -61,14 +61,14 @@ pub enum ScheduleMessage {
         told: Vec<Id>,
     },
     /// Answers [`ScheduleMessage::Begun`] in place of [`ScheduleMessage::Heard`]: an earlier change
-    /// of the key has not finished, so the receiver must try again later. Needs protocol 5.
+    /// of the key has not finished, so the receiver must try again later.
     Blocked {
         /// The number of the request.
         number: u64,
     },
-    /// The sender has dropped a run of this trigger, whose queue is full. Needs protocol 5.
+    /// The sender has dropped a run of this trigger, whose queue is full.
     Overflowed(String),
-    /// The state of named delays. Needs protocol 5.
+    /// The state of named delays.
     Delays {
         /// Set for a change that the sender has just made, which [`ScheduleMessage::Heard`]
         /// answers.
@@ -76,28 +76,6 @@ pub enum ScheduleMessage {
         /// One delay, or all that the sender knows.
         states: Vec<DelayState>,
     },
-}
-
-impl ScheduleMessage {
-    /// Whether a board without protocol 5 cannot read the message.
-    pub fn needs_protocol_5(&self) -> bool {
-        match self {
-            ScheduleMessage::Touched { .. }
-            | ScheduleMessage::Heard { .. }
-            | ScheduleMessage::Counts(_) => false,
-            ScheduleMessage::Begun { run, .. }
-            | ScheduleMessage::Ended(run)
-            | ScheduleMessage::Take { run, .. } => !matches!(
-                run.cause,
-                Cause::Timer { .. }
-                    | Cause::Written { .. }
-                    | Cause::Removed { .. }
-                    | Cause::Sweep { .. }
-                    | Cause::Event { .. }
-            ),
-            _ => true,
-        }
-    }
 }
 
 /// A key that was written or removed.
@@ -151,7 +129,3 @@ pub struct DelayState {
     /// The time was read from disk. A countdown that has run since the start of the delay wins.
     pub is_estimate: bool,
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{KeyChange as Touch, ScheduleMessage as Duty, TimerProgress as Count};

@@ -84,7 +84,7 @@ pub enum Body {
     Inquire(u64),
     /// The reply to a log query.
     Account(Box<LogReport>),
-    /// The leader tells a board without a vote how full the strong keys are. Protocol 5.
+    /// The leader tells a board without a vote how full the strong keys are.
     Usage(Usage),
 }
 
@@ -178,7 +178,7 @@ pub enum ClientOp {
     Renew(Revision),
     /// Requests the usage statistics.
     Figures,
-    /// Requests a position in the queue of a lock. Answered by [`ClientReply::Turn`]. Protocol 5.
+    /// Requests a position in the queue of a lock. Answered by [`ClientReply::Turn`].
     Queue {
         /// The key of the lock.
         key: Key,
@@ -188,9 +188,9 @@ pub enum ClientOp {
         wait_ms: u32,
     },
     /// A call of etcd's API that does not write. Answered by [`ClientReply::Etcd`], or by the first
-    /// [`ClientReply::Chunk`]. Protocol 4.
+    /// [`ClientReply::Chunk`].
     Etcd(EtcdCall),
-    /// Requests the next chunk of a large reply. Protocol 4.
+    /// Requests the next chunk of a large reply.
     Chunk {
         /// The reply.
         reply: LargeReply,
@@ -237,13 +237,13 @@ pub enum ClientReply {
     Figures(Stats),
     /// Nothing was done, for this reason.
     Refused(String),
-    /// Nothing was written, because of this limit. Protocol 5.
+    /// Nothing was written, because of this limit.
     NoRoom(Limit),
-    /// Try to take the lock now: it is the client's turn, or its wait is over. Protocol 5.
+    /// Try to take the lock now: it is the client's turn, or its wait is over.
     Turn,
-    /// The revision at which a call of etcd's API was served, and its result. Protocol 4.
+    /// The revision at which a call of etcd's API was served, and its result.
     Etcd(Revision, Result<EtcdResult, EtcdError>),
-    /// A chunk of a large reply. Protocol 4.
+    /// A chunk of a large reply.
     Chunk {
         /// The reply.
         reply: LargeReply,
@@ -362,10 +362,3 @@ pub enum Consensus {
         promised: Ballot,
     },
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{
-    ClientOp as Wish, ClientReply as Told, ClientRequest as Ask, LogReport as Account,
-    LogSummary as Outline, Stats as Figures,
-};

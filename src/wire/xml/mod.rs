@@ -283,7 +283,6 @@ pub fn push_text(out: &mut String, text: &str) -> Result<(), char> {
 }
 
 /// Returns the character that a reference stands for, even if XML forbids it, unless that is NUL.
-#[doc(hidden)]
 pub fn resolve_reference(reference: &BytesRef<'_>) -> Option<char> {
     match reference.resolve_char_ref() {
         Ok(None) => predefined_entity(&reference.xml10_content()),

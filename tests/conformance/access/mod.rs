@@ -6,7 +6,6 @@ mod code;
 mod delay;
 mod key;
 mod message;
-mod outdated;
 mod token;
 mod udp;
 mod unauthenticated;

@@ -5,7 +5,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream, UdpSocket};
 use std::process::Output;
 
 use bytes::BytesMut;
-use roundel::wire::decube::frame::{ACK, DELTA, Frame, Version};
+use roundel::decube::wire::frame::{ACK, DELTA, Frame, Version};
 use roundel::wire::zmtp::{self, OPENING, SocketType};
 use roundel_test_support::client::{Client, read_to_end, request};
 use roundel_test_support::namespace::text;

@@ -44,13 +44,13 @@ fn run(system: &'static str, scenario: &'static str) {
     keyed(move |board| {
         let directory = tempfile::tempdir().unwrap();
         let bucket = json!({"bucket": BUCKET});
-        board.call("_set_bucket", bucket).unwrap();
+        board.call("set_bucket", bucket).unwrap();
         let request = json!({"name": BUCKET, "scope": "write", "bucket": BUCKET});
         let key = board.call("_make_s3_key", request).unwrap();
         let addresses = format!("127.0.0.2:{} {}", board.address.port(), board.address);
         // Through the alias, the board cannot see which address a client has used.
         let authorities = ["127.0.0.2", "127.0.0.3"].map(|host| json!({"host": host}));
-        let [_, authority] = authorities.map(|it| board.call("_get_authority", it).unwrap());
+        let [_, authority] = authorities.map(|it| board.call("get_authority", it).unwrap());
         let values = [
             ("bucket", BUCKET),
             ("folder", "Documents"),

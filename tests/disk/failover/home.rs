@@ -36,7 +36,7 @@ const PROGRAMS: [&str; 6] = [
     r#"printf '%s\n' "put papers/$ROUND new" 'lock new' 'unlock new' "move new $ROUND.jpg" ls |
          cadaver http://$ROUNDEL_NODE/dav/films/ | tee cadaver.log
        [ $(grep -c succeeded cadaver.log) = 5 ]"#,
-    r#"page rpc --json '{"jsonrpc":"2.0","id":1,"method":"_list_objects","params":["photos"]}' |
+    r#"page rpc --json '{"jsonrpc":"2.0","id":1,"method":"list_objects","params":["photos"]}' |
          tee /dev/stderr | grep -F $ROUND"#,
     "roundel rm ring:photos/$ROUND; roundel undo ring:photos/$ROUND --yes
      roundel mv ring:photos/$ROUND ring:photos/moved

@@ -4,10 +4,10 @@
 //! a token of another ring.
 
 use roundel::base::access::Scope;
-use roundel::security::token::Token;
-use roundel::wire::decube::frame::{
+use roundel::decube::wire::frame::{
     ACK, BATCH, DELTA, ERROR, Frame, Header, SYNC_REQUEST, SYNC_RESPONSE, Version,
 };
+use roundel::security::token::Token;
 use serde_json::{Value, json};
 
 use super::transport::{Socket, connect};

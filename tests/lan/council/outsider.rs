@@ -6,8 +6,8 @@ use std::fs;
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use roundel::wire::council::{self, Fetch, Statement, Status};
-use roundel::wire::site::{Greeting, Message};
+use roundel::council::wire::{self as council, Fetch, Statement, Status};
+use roundel::site::wire::{Greeting, Message};
 use roundel_test_support::lab::router::Internet;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use roundel::base::access::Scope;
 use roundel::base::id::Id;
 use roundel::base::member::ClusterId;
 use roundel::base::site::Share;
-use roundel::wire::site::{
+use roundel::site::wire::{
     Greeting, Hello, Invitation, Message, Origin, Refusal, Request, VERSION, Verdict,
 };
 use roundel_test_support::lab::router::Internet;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use roundel::base::access::Scope;
 use roundel::base::id::Id;
-use roundel::wire::site::{
+use roundel::site::wire::{
     ANSWER, Greeting, Invitation, Message, Request, VISIT, VISIT_REFUSED, Verdict,
 };
 use roundel_test_support::client::{self, Client};

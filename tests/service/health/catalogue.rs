@@ -7,9 +7,10 @@ use std::fmt::Write;
 use std::path::Path;
 
 use roundel_base::call::{MemberView, Overview};
+use roundel_base::health::System;
+use roundel_base::health::{Alert, Problem, REPLACEMENT};
 use roundel_base::id::Id;
-use roundel_service::health::problem::System;
-use roundel_service::health::{Alert, Problem, REPLACEMENT, Report};
+use roundel_service::health::Report;
 use serde_json::Value;
 
 use super::example::{board, combinations, problems};
@@ -37,7 +38,7 @@ fn with_overview(test: fn(&Overview)) {
 
 /// Returns the result of `get_health`, and the notifications with their former keys.
 fn read(overview: &Overview, problems: &[Problem]) -> (Value, Vec<(Alert, Option<String>)>) {
-    let mut report = Report::new(overview.clone().into(), Default::default());
+    let mut report = Report::new(overview.clone().into());
     report.add_all(problems.to_vec());
     report.finish();
     let labels = [
@@ -221,7 +222,7 @@ fn every_code_in_the_source_has_an_example_and_every_action_its_buttons() {
         let codes = BTreeSet::from_iter(shown.iter().map(|it| it["code"].as_str().unwrap()));
         let files = ["src/front/site/problem.rs", "src/front/council/problem.rs"];
         let texts = files.map(|it| std::fs::read_to_string(Path::new(ROOT).join(it)).unwrap());
-        let text = source(Path::new("src/service/health/problem")) + &texts.concat();
+        let text = source(Path::new("src/base/health/problem")) + &texts.concat();
         // A code is the first argument of a call, or the first element of a tuple.
         let text = String::from_iter(text.lines().filter(|it| !it.contains("#[")).map(str::trim));
         let is_code = |it: &&str| {

@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use roundel_base::call::HealthProblem;
+use roundel_base::health::*;
 use roundel_base::id::Id;
 use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
 use roundel_base::outsider::{MergeStep, OtherRing};
-use roundel_base::problem::Problem as Line;
+use roundel_base::problem::StartupProblem;
 use roundel_base::remark::Remark;
 use roundel_base::site::{CopyProblem, Share, SiteName};
 use roundel_base::strong::capacity::Limit;
-use roundel_council::problem::{CouncilProblem, describe_sentence};
-use roundel_service::health::problem::*;
-use roundel_service::health::{Action, Board, Wording, convert};
+use roundel_council::problem::CouncilProblem;
 use roundel_site::problem::{CopyName, SiteProblem};
 
 /// Returns a board whose id follows from its name. The examples are those of "attic".
@@ -61,14 +59,12 @@ fn removed(is_awaited: bool, has_successor: bool) -> Outage {
     }
 }
 
-fn waiting(name: &str, is_older: bool) -> Membership {
-    let (id, address) = (Id::of(name.as_bytes()), [192, 168, 1, 31].into());
+fn waiting(name: &str) -> Membership {
+    let address = [192, 168, 1, 31].into();
     Membership::Waiting {
         boards: vec![Waiter {
-            id,
             board: board(name),
             address,
-            is_older,
         }],
         has_empty_disk: false,
     }
@@ -138,7 +134,7 @@ fn membership() -> Vec<Problem> {
         NotAdmitted("its cluster key differs".into()), Unreached(board("barn"), endpoint),
         Cloned(endpoint), Quarantined, AwaitsRing(vec![board("shed")], Duration::from_secs(540)),
         AwaitsRingEmpty, Revoked, LacksKey, Asking { companions: vec![], is_left_behind: false },
-        waiting("barn", false), waiting("barn", true), RevokedBoardRuns(board("barn")),
+        waiting("barn"), RevokedBoardRuns(board("barn")),
         OtherKey(board("shed")), other(MergeStep::JoinHere), other(MergeStep::ImportEverywhere),
     ])
 }
@@ -179,10 +175,9 @@ fn storage() -> Vec<Problem> {
 fn software() -> Vec<Problem> {
     let (shed, names) = (|| vec![board("shed")], || vec!["strong/door".to_owned()]);
     let releases = [
-        Release::WithoutScripts(shed()), Release::WithoutStrongKeys(shed()),
-        Release::WithoutCertificate(shed()), Release::WithoutDefinitions(shed(),
-            vec!["lamp".into()]),
-        Release::WithoutEncryption(board("barn")), Release::WithoutFormat(board("barn")),
+        Release::TooOld { boards: shed(), has_member: true },
+        Release::TooOld { boards: vec![board("shed"), board("barn")], has_member: false },
+        Release::WithoutFormat(board("barn")),
         Release::WithoutOwnership(shed()), Release::CannotMerge("shed is offline".into()),
     ];
     let strong = [
@@ -194,6 +189,7 @@ fn software() -> Vec<Problem> {
         Script::Fails { name: "lamp".into(), failures: 5, wait: Duration::from_secs(60) },
         Script::DropsChanges("lamp".into()),
         Script::NamesUnknown(vec![("lamp".into(), "switch".into())]),
+        Script::NamesTaken(vec!["get_health".into()]),
     ];
     let token = |is_refused| Access::Token {
         name: "sensor".into(), id: "0a1b".into(), is_refused, is_login: false,
@@ -243,7 +239,6 @@ fn home() -> Vec<Problem> {
         overdue(), failed(JobFault::FolderMissing { path: "/home/anna/Dr. Müller".into() }),
         failed(JobFault::FilesUnreadable { count: 2 }), failed(JobFault::Shrunk),
         failed(JobFault::Unscheduled), failed(JobFault::Damaged), failed(JobFault::Failed),
-        Backup::FailedEarlier { bucket: "laptop".into(), text: "has failed. Try again.".into() },
         Backup::RepositoryBroken,
         change(),
     ];
@@ -252,20 +247,20 @@ fn home() -> Vec<Problem> {
 
 #[rustfmt::skip]
 fn system() -> Vec<Problem> {
-    let line = |text: &str| System::Line(Line::from_line(text).unwrap());
+    let line = |text: &str| System::Line(StartupProblem::from_line(text).unwrap());
     let relayed = Relayed {
         code: "disk_worn".into(), action: Some(Action::MoveDisk),
         wording: Wording::new("The disk is wearing out", "Move its data.", ""),
     };
     let own = [
-        System::Line(Line::of_file("roundel.toml", Some(3), "port is not valid", "correct it")),
+        System::Line(StartupProblem::of_file("roundel.toml", Some(3), "port is not valid",
+            "correct it")),
         line("the disk is odd; replace it"), System::NoScripts("there is no memory".into()),
         System::ForeignStore, System::DiskWorn { has_image: true },
             System::DiskSlow { has_image: false },
         System::UpdateRolledBack { version: "0.2.0".into(), reason: None,
             endpoint: "192.168.1.30:38400".parse().unwrap() },
         System::Relayed(board("shed"), relayed),
-        System::RelayedText(board("shed"), "the disk is odd; replace it".into()),
     ];
     let lines = System::line_codes().map(|code| line(&format!("[{code}] (the script's line)")));
     [all(lines), all(own)].concat()
@@ -298,8 +293,6 @@ fn front_ends() -> Vec<Problem> {
     [
         all(sites.map(|it| it.describe(&SiteName::new("aunt").unwrap()))),
         all(council.map(|it| it.describe())),
-        all([describe_sentence("council: a change waits")]),
-        convert(&HealthProblem::Site("Site aunt has no link.".into()), &board("attic")),
     ].concat()
 }
 
@@ -326,9 +319,9 @@ pub(super) fn combinations() -> Vec<(&'static str, Vec<Problem>)> {
     vec![
         ("A revoked board reports nothing else", vec![Membership::Revoked.into(), offline()]),
         ("A board that is left behind has no outage", vec![asking(true), offline()]),
-        ("A board that waits accepts no other", vec![asking(false), waiting("barn", false).into()]),
+        ("A board that waits accepts no other", vec![asking(false), waiting("barn").into()]),
         ("A removed board that waits is not missing, but another one is",
-            vec![waiting("shed", false).into(), removed(true, false).into(),
+            vec![waiting("shed").into(), removed(true, false).into(),
                 Outage::Awaited(board("barn")).into()]),
         ("A board with another key is not offline",
             vec![Membership::OtherKey(board("shed")).into(), offline()]),

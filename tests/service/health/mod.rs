@@ -16,12 +16,12 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use roundel_base::call::{HealthProblem, Reply};
-use roundel_base::internal::InternalReply;
+use roundel_base::call::Reply;
+use roundel_base::health::Problem;
 use roundel_base::keys::JoinRequestView;
 use roundel_base::outsider::{MergeStep, OtherRing};
 use roundel_base::owner::Credential;
-use roundel_base::problem::Problem;
+use roundel_base::problem::StartupProblem;
 use roundel_proto::ssdp::link::Prefix;
 use roundel_service::failover::System;
 use roundel_service::machine::{Machine, Report, Request};
@@ -55,10 +55,8 @@ struct Row {
 struct Faults {
     disks: Vec<&'static str>,
     update: &'static str,
-    injected: Option<HealthProblem>,
+    injected: Option<Problem>,
     is_board_waiting: bool,
-    /// The waiting board runs an earlier release, and brings data.
-    is_board_older: bool,
     other_ring: Option<(u8, MergeStep)>,
     is_out: bool,
     has_blank_disk: bool,
@@ -67,8 +65,8 @@ struct Faults {
 impl Faults {
     fn apply(&self, reply: &mut Reply) {
         match reply {
-            Reply::Overview(it) => it.health.troubles.extend(self.injected.clone()),
-            Reply::Check(InternalReply::Status(it)) => {
+            Reply::Overview(it) => {
+                it.health.problems.extend(self.injected.clone());
                 it.admission.waiting_count += usize::from(self.is_board_waiting);
                 it.admission.other_ring_count += usize::from(self.other_ring.is_some());
                 if self.is_out {
@@ -81,17 +79,15 @@ impl Faults {
                 endpoint: "10.0.0.9:38400".parse().unwrap(),
                 ago: SECOND,
             }),
-            Reply::Check(InternalReply::Outsiders(it)) => {
+            Reply::OtherRings(it) => {
                 let board = roundel_base::id::Id::of(b"attic");
-                it.older.extend(self.is_board_older.then_some(board));
-                it.rings
-                    .extend(self.other_ring.map(|(ring, step)| OtherRing {
-                        ring: roundel_base::member::ClusterId([ring; 16]),
-                        board,
-                        name: "attic".parse().unwrap(),
-                        endpoint: "10.0.0.9:38400".parse().unwrap(),
-                        step,
-                    }));
+                it.extend(self.other_ring.map(|(ring, step)| OtherRing {
+                    ring: roundel_base::member::ClusterId([ring; 16]),
+                    board,
+                    name: "attic".parse().unwrap(),
+                    endpoint: "10.0.0.9:38400".parse().unwrap(),
+                    step,
+                }));
             }
             _ => {}
         }
@@ -135,11 +131,11 @@ impl Machine for Board {
         report
     }
 
-    fn problems(&self) -> Vec<Problem> {
+    fn problems(&self) -> Vec<StartupProblem> {
         FAULTS.with_borrow(|it| {
             it.disks
                 .iter()
-                .filter_map(|it| Problem::from_line(it))
+                .filter_map(|it| StartupProblem::from_line(it))
                 .collect()
         })
     }
@@ -346,7 +342,7 @@ fn every_problem_reaches_every_reader() {
 
 #[test]
 fn every_kind_has_a_row() {
-    let source = include_str!("../../../src/service/health/alert.rs");
+    let source = include_str!("../../../src/base/health/alert.rs");
     let variants = source.split_once("enum AlertKind {").unwrap().1.lines();
     let variants = variants
         .take_while(|it| *it != "}")

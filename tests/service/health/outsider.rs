@@ -1,4 +1,4 @@
-//! The advice about another ring, and the warning about a board of an earlier release.
+//! The advice about another ring.
 
 use roundel_base::outsider::MergeStep;
 use serde_json::{Value, json};
@@ -57,19 +57,5 @@ fn keeping_apart_covers_that_ring_only_and_survives_a_restart() {
         insist(0, "keep_apart", json!({"undo": true})).await;
         settle().await;
         assert_eq!(alert().await["kind"], "other_ring");
-    });
-}
-
-#[test]
-fn only_an_older_board_with_data_comes_with_a_warning() {
-    in_ring(1, async || {
-        for is_older in [false, true] {
-            FAULTS
-                .with_borrow_mut(|it| (it.is_board_waiting, it.is_board_older) = (true, is_older));
-            let alert = alert().await;
-            let text = alert["text"].as_str().unwrap();
-            assert_eq!(text.contains("erase that board first"), is_older, "{text}");
-            assert_eq!(alert["details"]["warning"].is_string(), is_older);
-        }
     });
 }

@@ -1,7 +1,8 @@
 //! How each kind of problem is caused and ended.
 
 use bytes::Bytes;
-use roundel_base::call::{Call, HealthProblem};
+use roundel_base::call::Call;
+use roundel_base::health::{Board as Named, Membership, Outage, Problem, Release, Script, Strong};
 use roundel_base::id::Id;
 use roundel_base::integrity::Finding;
 use roundel_base::object::key::is_block;
@@ -143,13 +144,16 @@ pub(super) const ROWS: &[Row] = &[
         FAULTS.with_borrow_mut(|it| it.is_out = true),
         FAULTS.with_borrow_mut(|it| it.is_out = false))),
     injected!(board_replaced, needs_you, "taken the place",
-        HealthProblem::Replaced { old: "a".into(), new: "b".into() }),
-    injected!(replicas_missing, degraded, "Replicas are missing", HealthProblem::Lacking(3)),
-    injected!(membership, needs_you, "has left", HealthProblem::Left { handed_over: true }),
-    injected!(ring_awaited, needs_you, "--resume", HealthProblem::InDoubt),
-    injected!(old_release, needs_you, "older", HealthProblem::ProgramPassedOver(vec!["a".into()])),
-    injected!(strong_keys, needs_you, "merged ring", HealthProblem::StrongKeysWait(1)),
-    injected!(script, needs_you, "dropped", HealthProblem::TriggerOverflowed("a".into())),
+        Problem::Outage(Outage::Replaced { old: Named::parse("a"), new: Named::parse("b") })),
+    injected!(replicas_missing, degraded, "Replicas are missing",
+        Problem::Outage(Outage::KeysLackReplicas(3))),
+    injected!(membership, needs_you, "has left",
+        Problem::Membership(Membership::Left { has_handed_over: true })),
+    injected!(ring_awaited, needs_you, "--resume", Problem::Membership(Membership::Quarantined)),
+    injected!(old_release, needs_you, "too old",
+        Problem::Release(Release::TooOld { boards: vec![Named::parse("a")], has_member: true })),
+    injected!(strong_keys, needs_you, "merged ring", Problem::Strong(Strong::Waiting(1))),
+    injected!(script, needs_you, "dropped", Problem::Script(Script::DropsChanges("a".into()))),
     injected!(repairing, needs_you, "resynchronised", data(Finding::Repairing)),
     injected!(records_lost, needs_you, "--dismiss records", data(Finding::RecordsLost)),
     injected!(unverified, needs_you, "45 days", data(Finding::Unverified)),
@@ -184,15 +188,13 @@ async fn rename_bucket() {
     FIRST.execute(define).await.unwrap();
 }
 
-fn inject(problem: Option<HealthProblem>) {
+fn inject(problem: Option<Problem>) {
     FAULTS.with_borrow_mut(|it| it.injected = problem);
 }
 
-fn data(finding: Finding) -> HealthProblem {
-    HealthProblem::Data {
-        board: None,
-        finding,
-    }
+fn data(finding: Finding) -> Problem {
+    let id = FIRST.with_ring(|ring| ring.nodes[0].id);
+    Problem::of_finding(Named::new(id, Some("board0")), finding)
 }
 
 async fn call(method: &str, params: Value) -> Value {
@@ -393,7 +395,7 @@ async fn break_target() {
         json!({"url": "http://broken/", "name": PRIVATE, "after_s": 1}),
     )
     .await;
-    inject(Some(HealthProblem::InDoubt));
+    inject(Some(Problem::Membership(Membership::Quarantined)));
     sleep(SECOND * 10).await;
     inject(None);
     sleep(SECOND * 40).await;

@@ -57,11 +57,6 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Returns whether the board does not have the method.
-    pub(crate) fn is_unknown_method(&self) -> bool {
-        self.code == CODE_METHOD_NOT_FOUND
-    }
-
     /// Returns whether a size limit was exceeded.
     pub(crate) fn is_too_large(&self) -> bool {
         self.code == CODE_TOO_LARGE
@@ -201,8 +196,7 @@ impl From<RpcError> for Failure {
             RpcError::NoTls { .. } => Failure::new(
                 Kind::Unavailable,
                 what,
-                "no request was sent. Check the port; if the board runs an older release, update \
-                 it or omit --tls",
+                "no request was sent. Check the port, or omit --tls",
             ),
             RpcError::Challenge { .. } => Failure::new(
                 Kind::Unauthorised,

@@ -32,7 +32,6 @@ pub use cluster::{
 };
 pub use error::{DEPTH_MAX, DecodeError, JSON_BYTES_MAX, MESSAGE_BYTES_MAX, PARTS_MAX};
 pub use frame::{FrameDecoder, Framed};
-#[doc(hidden)]
 pub use health::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
 pub use json::frames_from_json;
 pub use kv::{

@@ -108,7 +108,6 @@ pub fn check_bucket_configuration(bytes: &[u8]) -> Result<(), Error> {
 ///
 /// # Errors
 /// If it is malformed, has no status, or enables MFA.
-#[doc(hidden)]
 pub fn versioning(bytes: &[u8]) -> Result<Versioning, Error> {
     let mut status = None;
     read(bytes, "VersioningConfiguration", &mut |child| {

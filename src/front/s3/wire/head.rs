@@ -85,7 +85,6 @@ impl Head {
         &self.fields[..self.sent_fields]
     }
 
-    #[doc(hidden)]
     pub fn parameter(&self, name: &str) -> Option<&str> {
         find(&self.parameters, name)
     }

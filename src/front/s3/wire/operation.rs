@@ -68,7 +68,6 @@ pub enum BucketOperation {
     /// DeleteObjects.
     DeleteObjects,
     /// PutBucketVersioning.
-    #[doc(hidden)]
     SetVersioning,
 }
 

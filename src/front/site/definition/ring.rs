@@ -1,4 +1,4 @@
-//! Whole rings as the program stores them. Older releases cannot parse these, and ignore them.
+//! Whole rings as the program stores them.
 //!
 //! The keeper's settings and its list of parts are two definitions. Boards write only the list, so
 //! they never undo a decision of the owner.

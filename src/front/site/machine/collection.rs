@@ -319,7 +319,6 @@ pub(crate) fn respond_with(
 }
 
 /// Returns the key after which the keys with a prefix begin, and the one with which they end.
-#[doc(hidden)]
 pub fn bounds(prefix: &str) -> [Option<String>; 2] {
     [before, after_all].map(|bound| {
         let mut key = bound(prefix);

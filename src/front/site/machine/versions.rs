@@ -22,7 +22,6 @@ impl<R: Ring> Collection<'_, R> {
     ///
     /// # Errors
     /// The refusal to send.
-    #[doc(hidden)]
     pub async fn respond_old(
         &self,
         copy: &BucketName,

@@ -97,8 +97,7 @@ impl Sites<'_> {
         if !source.offers_ring() {
             let reason = format!(
                 "site {name} does not offer its whole ring; its owner must choose Copy everything \
-                 under Sites, or run `roundel site share`. A ring of an earlier release offers \
-                 only single buckets: name one"
+                 under Sites, or run `roundel site share`"
             );
             return Err(Failure::new(Code::NotFound, reason));
         }

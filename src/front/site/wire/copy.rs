@@ -51,9 +51,7 @@ pub enum Origin {
     Copy(Share),
     /// The removed and replaced objects of that copy.
     Old(Share),
-    /// A part of that copy, or an earlier state of it. It is sent only with a time, and only to a
-    /// site that lists `VERSION_HISTORY`.
-    #[doc(hidden)]
+    /// A part of that copy, or an earlier state of it. It is sent only with a time.
     Part {
         /// The share.
         share: Share,
@@ -66,12 +64,10 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// Precedes the prefix of a part whose state may have expired in part. Older sites ignore it.
-    #[doc(hidden)]
+    /// Precedes the prefix of a part whose state may have expired in part.
     pub const PARTIAL: char = '\u{1}';
 
     /// Returns whether the prefix has that mark.
-    #[doc(hidden)]
     pub fn is_partial(&self) -> bool {
         matches!(self, Origin::Part { prefix, .. } if prefix.starts_with(Self::PARTIAL))
     }
@@ -86,7 +82,6 @@ impl Origin {
     }
 
     /// Returns the prefix of the wanted keys, and the time of the wanted state.
-    #[doc(hidden)]
     pub fn part(&self) -> (&str, Option<u64>) {
         match self {
             Origin::Part {
@@ -97,7 +92,6 @@ impl Origin {
     }
 
     /// Returns the origin to send. A prefix only bounds comparisons, which every site understands.
-    #[doc(hidden)]
     pub fn sent(&self) -> Origin {
         match self {
             Origin::Part {
@@ -134,8 +128,7 @@ impl Head {
         })
     }
 
-    /// Like [`Head::digest`], with all members. An older site never finds it equal, and lists.
-    #[doc(hidden)]
+    /// Like [`Head::digest`], with all members.
     pub fn dated_digest<'a>(heads: impl IntoIterator<Item = &'a Head>) -> Id {
         heads.into_iter().fold(Id::of(&[]), |digest, head| {
             Id::of(&postcard::to_vec(&(digest, head)).expect("postcard can encode a head"))
@@ -172,20 +165,17 @@ impl Comparison {
         bytes.expect("postcard can encode a comparison").into()
     }
 
-    /// Appends to an encoded response that its bucket is public. Older sites ignore that.
-    #[doc(hidden)]
+    /// Appends to an encoded response that its bucket is public.
     pub fn mark_public(encoded: &[u8]) -> Bytes {
         [encoded, &[1]].concat().into()
     }
 
     /// Appends that the source may lack recent writes, in place of [`Comparison::mark_public`].
-    #[doc(hidden)]
     pub fn mark_stale(encoded: &[u8], is_public: bool) -> Bytes {
         [encoded, &[is_public.into(), 1]].concat().into()
     }
 
     /// Returns whether an encoded response says that.
-    #[doc(hidden)]
     pub fn is_stale(encoded: &[u8]) -> bool {
         matches!(
             postcard::take_from_bytes::<Comparison>(encoded),
@@ -194,7 +184,6 @@ impl Comparison {
     }
 
     /// Returns whether an encoded response says that its bucket is public.
-    #[doc(hidden)]
     pub fn is_public(encoded: &[u8]) -> bool {
         matches!(
             postcard::take_from_bytes::<Comparison>(encoded),

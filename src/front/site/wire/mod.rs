@@ -31,14 +31,7 @@ use roundel_wire::frame::{self, FrameError, HEADER_BYTES};
 /// The ALPN protocol of a link (RFC 7301).
 pub const ALPN: &[u8] = b"roundel-site/1";
 /// The version of this protocol that a [`Hello`] must list.
-pub const VERSION: u8 = 1;
-/// A site that also lists this one can keep and restore earlier states of a copy.
-#[doc(hidden)]
-pub const VERSION_HISTORY: u8 = 2;
-/// A site that also lists this one can keep a whole ring, and accepts the long lists for that.
-pub(crate) const VERSION_RING: u8 = 3;
-/// Not a version: a hello that lists it has been cut to what every release accepts.
-const ABRIDGED: u8 = 4;
+pub const VERSION: u8 = 3;
 /// Buckets of a ring that a site keeps.
 pub(crate) const BUCKETS_MAX: usize = 400;
 /// Parts of that copy: its buckets, its keys and settings, and the copies that it has taken over.
@@ -133,32 +126,18 @@ pub struct Hello {
 }
 
 impl Hello {
-    /// Fits the lists to the receiver, whose first hello may not have arrived yet.
-    pub(crate) fn fit(&mut self, takes_rings: bool) {
+    /// Shortens the reasons after those of the first copies, so that the hello fits into a frame.
+    pub(crate) fn shorten_reasons(&mut self) {
         let later = self.copies.iter_mut().skip(site::COPIES_MAX);
         for problem in later.filter_map(|(_, status)| status.problem.as_mut()) {
             if let CopyProblem::Object(text)
             | CopyProblem::Remote(text)
-            | CopyProblem::Local(text) = problem
+            | CopyProblem::Local(text)
+            | CopyProblem::TooLarge(text) = problem
             {
                 text.truncate(text.floor_char_boundary(SHORT_REASON_BYTES_MAX));
             }
         }
-        let count = self.shares.len() + self.copies.len();
-        if !takes_rings {
-            self.shares.retain(|share| !is_reserved(share));
-            self.shares.truncate(site::SHARES_MAX);
-            self.copies.retain(|(share, _)| !is_reserved(share));
-            self.copies.truncate(site::COPIES_MAX);
-        }
-        if self.shares.len() + self.copies.len() < count {
-            self.versions.push(ABRIDGED);
-        }
-    }
-
-    /// Returns whether the lists are incomplete. A complete hello follows at once.
-    pub(crate) fn is_abridged(&self) -> bool {
-        self.versions.contains(&ABRIDGED)
     }
 
     /// Returns whether the sender lets the receiver copy its whole ring.
@@ -186,15 +165,17 @@ impl Hello {
     fn is_valid(&self) -> bool {
         let is_short = |(_, status): &(Share, CopyStatus)| match &status.problem {
             Some(
-                CopyProblem::Object(text) | CopyProblem::Remote(text) | CopyProblem::Local(text),
+                CopyProblem::Object(text)
+                | CopyProblem::Remote(text)
+                | CopyProblem::Local(text)
+                | CopyProblem::TooLarge(text),
             ) => text.len() <= REASON_BYTES_MAX,
             _ => true,
         };
-        let parts_max = PARTS_MAX * usize::from(self.versions.contains(&VERSION_RING));
         (1..=site::BOARDS_MAX).contains(&self.boards.len())
-            && self.shares.len() <= site::SHARES_MAX + parts_max
+            && self.shares.len() <= site::SHARES_MAX + PARTS_MAX
             && self.carry.len() <= site::SHARES_MAX
-            && self.copies.len() <= site::COPIES_MAX + parts_max
+            && self.copies.len() <= site::COPIES_MAX + PARTS_MAX
             && self.copies.iter().all(is_short)
             && self.rate_kib >= site::RATE_KIB_MIN
     }

@@ -151,7 +151,7 @@ proptest! {
 }
 
 #[test]
-fn largest_hello_of_a_whole_ring_fits_and_is_abridged_for_older_sites() {
+fn largest_hello_of_a_whole_ring_fits_into_a_frame() {
     let share = |number: usize| Share::parse(&format!("b{number:062}")).unwrap();
     let status = CopyStatus {
         running: true,
@@ -165,8 +165,8 @@ fn largest_hello_of_a_whole_ring_fits_and_is_abridged_for_older_sites() {
     };
     let shares = (1..PARTS_MAX + site::SHARES_MAX).map(share);
     let shares = Vec::from_iter([settings_share()].into_iter().chain(shares));
-    let whole = Hello {
-        versions: vec![VERSION, VERSION_RING],
+    let mut hello = Hello {
+        versions: vec![VERSION],
         ring: ClusterId([1; 16]),
         boards: vec![Id::ZERO; site::BOARDS_MAX],
         copies: shares
@@ -180,18 +180,8 @@ fn largest_hello_of_a_whole_ring_fits_and_is_abridged_for_older_sites() {
         ticket_key: None,
         council: None,
     };
-    for takes_rings in [true, false] {
-        let mut hello = whole.clone();
-        hello.fit(takes_rings);
-        assert_eq!(hello.is_abridged(), !takes_rings);
-        assert_eq!([hello.offers_ring(), hello.keeps_ring()], [takes_rings; 2]);
-        // Without this version, the limits of older releases apply.
-        hello
-            .versions
-            .retain(|it| takes_rings || *it != VERSION_RING);
-        let message = Message::Hello(Box::new(hello));
-        let mut buffer = BytesMut::from(&message.encode()[..]);
-        assert!(takes_rings || buffer.len() < PAYLOAD_BYTES_MAX);
-        assert!(Message::take(&mut buffer) == Ok(Some(message)));
-    }
+    hello.shorten_reasons();
+    let message = Message::Hello(Box::new(hello));
+    let mut buffer = BytesMut::from(&message.encode()[..]);
+    assert!(Message::take(&mut buffer) == Ok(Some(message)));
 }

@@ -45,7 +45,7 @@ fn short_digest_of(key: &Key, version: Version) -> u64 {
 }
 
 impl Bucket {
-    /// Loads a complete page for a board with an older release.
+    /// Loads a complete page for another board.
     pub(in crate::board) fn load_list(
         &mut self,
         cx: &mut Context,

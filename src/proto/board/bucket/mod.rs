@@ -500,7 +500,7 @@ impl Bucket {
                     operation: id,
                     agreement: operation.map_or(agreement, |it| it.digest_for(&to, agreement)),
                     key: key.clone(),
-                    whole: whole || !cx.supports_heads(&to),
+                    whole,
                 };
                 cx.send(&to, &read);
             }

@@ -175,19 +175,12 @@ impl Bucket {
         let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX) as u32;
         for other in std::mem::take(&mut running.others) {
             let (prefix, after) = (prefix.clone(), after.clone());
-            let body = match cx.supports_heads(&other) {
-                true => RingCall::Differing {
-                    prefix,
-                    after,
-                    until: until.clone(),
-                    limit,
-                    held: local.clone(),
-                },
-                false => RingCall::List {
-                    prefix,
-                    after,
-                    limit,
-                },
+            let body = RingCall::Differing {
+                prefix,
+                after,
+                until: until.clone(),
+                limit,
+                held: local.clone(),
             };
             cx.call(&other, body, CallPurpose::List { scan });
         }

@@ -1,9 +1,7 @@
 //! Timestamps: issues them for writes, and detects those that are too far in the future.
 
 use super::Context;
-use crate::session::VERSION_HOLDER;
 use roundel_base::call::Consistency;
-use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::merge;
 use roundel_base::time::{Now, WallTime};
@@ -29,9 +27,8 @@ impl Context {
 
     /// Returns the other boards' time, if this board has only a guess and they have more.
     pub(in crate::board) fn borrowed_wall(&self) -> Option<WallTime> {
-        let sends_no_guess = |id: &Id| self.lists_protocol(id, VERSION_HOLDER);
-        let may_borrow = self.is_clock_guessed && self.online_peers().iter().all(sends_no_guess);
-        may_borrow.then(|| self.median_ms().map(WallTime))?
+        self.is_clock_guessed
+            .then(|| self.median_ms().map(WallTime))?
     }
 
     /// Returns the time for timers, whose wall clock is unset unless some board knows it.

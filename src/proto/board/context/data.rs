@@ -72,8 +72,8 @@ pub(in crate::board) enum DataEvent {
     Revived(u64),
     /// A handoff has given this board all local items that it should hold.
     SentAll(Id),
-    /// This board has finished sending what the local one asked for.
-    ReceivedAll(Id),
+    /// Another board has finished sending what the local one asked for.
+    ReceivedAll,
     /// This board has refused a block of a file, perhaps for lack of room.
     BlockRefused(Id),
     /// A periodic comparison with this board found no difference.

@@ -2,7 +2,6 @@
 //! in which they note the extents that are in use.
 
 use super::Context;
-use crate::session::VERSION_INTEGRITY;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::object::key::is_block;
@@ -56,12 +55,6 @@ impl Context {
     /// Returns whether a block may be acknowledged with one replica, for lack of room elsewhere.
     pub(in crate::board) fn may_store_once(&self) -> bool {
         self.settings.writes_alone || self.write_quorum() == 1
-    }
-
-    /// Returns whether this board and another one exchange `BlockMessage`s.
-    pub(in crate::board) fn has_block_messages(&self, board: &Id) -> bool {
-        let lists = |id| self.lists_protocol(id, VERSION_INTEGRITY);
-        self.files.is_raised && lists(&self.me) && lists(board)
     }
 
     /// Returns how many storage members may be missing from a scan that is still certain to find

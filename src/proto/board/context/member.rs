@@ -1,6 +1,7 @@
 //! Queries about membership, liveness and placement.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::{Context, LinkedPeer, Phase};
@@ -9,12 +10,10 @@ use crate::placement::View;
 use crate::replication::needed;
 use crate::ring::Pointers;
 use crate::roster::Roster;
-use crate::session::{
-    VERSION_ENCRYPTED, VERSION_FLOORS, VERSION_HEADS, VERSION_HISTORY, VERSION_HOLDER,
-    VERSION_IMPORT, VERSION_INTEGRITY, VERSION_RAISED,
-};
+use crate::session::Format;
 use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
+use roundel_base::health;
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact, Entry, RingMode, Standing};
@@ -30,50 +29,21 @@ impl Context {
         self.linked.contains_key(id)
     }
 
-    /// Returns whether a board is linked and can compare items without sending values.
-    pub(in crate::board) fn supports_heads(&self, id: &Id) -> bool {
-        self.linked
-            .get(id)
-            .is_some_and(|linked| linked.supports_heads)
-    }
-
-    /// Returns whether this board takes part in strong keys. It does not if it lists only the
-    /// protocol of the first release, as a test does to stand in for that release.
-    pub(in crate::board) fn supports_strong_keys(&self) -> bool {
-        self.protocols.contains(&VERSION_HEADS)
-    }
-
-    /// Returns whether another board is linked and runs a release without strong keys.
-    pub(in crate::board) fn lacks_strong_keys(&self, id: &Id) -> bool {
-        self.linked
-            .get(id)
-            .is_some_and(|linked| !linked.supports_heads)
-    }
-
-    /// Returns whether a board lists protocol 5. Its hello is more recent than the roster.
-    pub(in crate::board) fn lists_current_protocol(&self, id: &Id) -> bool {
-        self.lists_protocol(id, VERSION_ENCRYPTED)
-    }
-
-    /// Returns whether a board lists a protocol version.
-    pub(in crate::board) fn lists_protocol(&self, id: &Id, version: u8) -> bool {
-        if *id == self.me {
-            return self.protocols.contains(&version);
+    /// Returns the format of this board's store.
+    pub(in crate::board) fn format(&self) -> Format {
+        match (self.files.is_raised, self.files.has_history) {
+            (false, _) => Format::Keys,
+            (true, false) => Format::Files,
+            (true, true) => Format::History,
         }
-        let linked = self.linked.get(id).map(|linked| &linked.contact);
-        let contact = linked.or_else(|| self.roster.as_ref()?.contact(id));
-        contact.is_some_and(|contact| contact.lists_protocol(version))
     }
 
-    /// Returns whether this board follows the rules of protocol 10 when it joins a ring. It does
-    /// not if a test limits it to the protocols of an earlier release.
-    pub(in crate::board) fn imports_data(&self) -> bool {
-        self.protocols.contains(&VERSION_INTEGRITY)
-    }
-
-    /// Returns whether this board and another one decide a merge by the weights of their rings.
-    pub(in crate::board) fn compares_weights(&self, peer: &Id) -> bool {
-        self.imports_data() && self.lists_protocol(peer, VERSION_IMPORT) && !self.is_partial()
+    /// Returns that format and the later ones that the store may get.
+    pub(in crate::board) fn formats(&self) -> RangeInclusive<Format> {
+        match self.is_on_trial {
+            true => self.format()..=self.format(),
+            false => self.format()..=Format::History,
+        }
     }
 
     /// Returns a name for the stored ring on which its boards agree: that of the lowest id.
@@ -224,16 +194,6 @@ impl Context {
     }
 
     pub(in crate::board) fn my_contact(&self) -> Contact {
-        let mut version = self.settings.version.clone();
-        if self.protocols.contains(&VERSION_ENCRYPTED) {
-            // Even on trial: such a board cannot be raised, but it decodes protocols 4 and 7.
-            let mark = Contact::PROTOCOLS_MARK;
-            version += &format!("{mark}{VERSION_RAISED}.{VERSION_ENCRYPTED}");
-            if self.protocols.contains(&VERSION_INTEGRITY) {
-                version += &format!(".{VERSION_INTEGRITY}.{VERSION_HISTORY}.{VERSION_FLOORS}");
-                version += &format!(".{VERSION_HOLDER}.{VERSION_IMPORT}");
-            }
-        }
         Contact {
             id: self.me,
             name: self.settings.name.clone(),
@@ -241,7 +201,7 @@ impl Context {
             life: self.settings.life,
             renewal: self.detector.me().renewal,
             endpoint: self.settings.endpoint,
-            version,
+            version: crate::migrate::hello::version_string(&self.settings.version),
         }
     }
 
@@ -399,12 +359,14 @@ impl Context {
         ids.iter().map(|id| self.node_ref(id)).collect()
     }
 
+    /// Returns a board as a problem names it.
+    pub(in crate::board) fn named(&self, id: &Id) -> health::Board {
+        health::Board::new(*id, self.node_ref(id).name.as_ref().map(|it| it.as_str()))
+    }
+
     /// Returns a board's name and short id, for messages to users.
     pub(in crate::board) fn name_of(&self, id: &Id) -> String {
-        match self.node_ref(id).name {
-            Some(name) => format!("{name} ({})", id.short()),
-            None => id.short(),
-        }
+        self.named(id).to_string()
     }
 
     /// Returns the offline boards and the removed one, if some records of a ring with files have

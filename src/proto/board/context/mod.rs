@@ -339,10 +339,6 @@ pub(in crate::board) struct LinkedPeer {
     pub(in crate::board) remote: SocketAddr,
     /// The contact from the peer's hello.
     pub(in crate::board) contact: Contact,
-    /// The peer can compare items without sending values ([`VERSION_HEADS`]).
-    ///
-    /// [`VERSION_HEADS`]: crate::session::VERSION_HEADS
-    pub(in crate::board) supports_heads: bool,
     /// Time of the last send on the link.
     pub(in crate::board) last_used: Time,
 }
@@ -353,8 +349,9 @@ pub(in crate::board) struct Context {
     /// sets it first.
     pub(in crate::board) now: Now,
     pub(in crate::board) settings: Settings,
-    /// The protocol numbers that this board lists in its hello.
-    pub(in crate::board) protocols: Vec<u8>,
+    /// The board's image is on trial, so its store must keep its format.
+    pub(in crate::board) is_on_trial: bool,
+    pub(in crate::board) has_aes_instructions: bool,
     pub(in crate::board) me: Id,
     pub(in crate::board) rng: Rng,
     pub(in crate::board) started: Time,
@@ -376,6 +373,7 @@ pub(in crate::board) struct Context {
     pub(in crate::board) moved_to: Option<Id>,
     /// When a link to a board last came up that was not an online member.
     pub(in crate::board) linked_at: Option<Time>,
+    pub(in crate::board) too_old: super::release::TooOld,
     /// The store was emptied after damage, and the board has not synced with enough others yet.
     pub(in crate::board) is_resyncing: bool,
     /// Time at which the board resumed its membership.
@@ -436,7 +434,8 @@ impl Context {
             detector: Detector::new(peer, detector_rng, settings.suspicion.fresh()),
             now,
             settings,
-            protocols: crate::session::protocols(false),
+            is_on_trial: false,
+            has_aes_instructions: false,
             me,
             rng,
             started: now.time,
@@ -451,6 +450,7 @@ impl Context {
             was_split: false,
             moved_to: None,
             linked_at: None,
+            too_old: Default::default(),
             is_resyncing: false,
             resumed_at: Time::ZERO,
             roster: None,

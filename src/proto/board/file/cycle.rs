@@ -89,13 +89,10 @@ fn quiet_time(cx: &Context) -> Duration {
 }
 
 /// Returns the number of parts that the filters need. Each extent has an item on some boards.
-fn filter_parts(cx: &Context, members: &[Id]) -> u8 {
+fn filter_parts(cx: &Context) -> u8 {
     let copies = cx.roster.as_ref().map_or(1, |it| it.cluster().copies);
     let shares = cx.storage_member_ids().len().div_ceil(copies.into());
-    match members.iter().all(|id| cx.has_block_messages(id)) {
-        true => ExtentFilter::parts_for(cx.data.items_max.saturating_mul(shares as u64)),
-        false => 1,
-    }
+    ExtentFilter::parts_for(cx.data.items_max.saturating_mul(shares as u64))
 }
 
 #[derive(Debug)]
@@ -172,7 +169,7 @@ impl Files {
         self.cycle = Some(Cycle {
             number: cx.rng.random(),
             roster,
-            parts: filter_parts(cx, &members),
+            parts: filter_parts(cx),
             waiting: members.iter().copied().collect(),
             members,
             step: Step::Scanning,

@@ -20,8 +20,8 @@ mod usage;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(super) use self::raise::Format;
 use super::context::{Context, Timer};
+use crate::session::Format;
 use roundel_base::call::{CallError, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
@@ -122,7 +122,7 @@ impl Files {
         }
     }
 
-    /// Sends a message of a cycle. With a filter of one part, older releases understand it.
+    /// Sends a message of a cycle. A filter of one part has messages of its own.
     fn send_step(
         &mut self,
         cx: &mut Context,

@@ -1,21 +1,18 @@
-//! The raise: the one-time change of a ring to store format 4 and protocol 7, for files and their
-//! history. The last release raised a ring only to format 3 and protocol 4, which lack the history.
-//! A board that joins such a ring takes its format, and the service raises it after the update.
+//! The raise: the one-time change of a ring to store format 4, for files and their history. The
+//! last release raised a ring only to format 3, which lacks the history. A board that joins such a
+//! ring takes its format, and the service raises it after the update.
 //!
 //! A new ring is raised when it first needs an own key. A board is *ready* unless its image is on
 //! trial, because a rollback must still open the store.
 //!
 //! 1. The board that is asked probes every member. One that is offline or not ready ends the call.
-//! 2. It raises itself: the store changes its format, and the hello lists no earlier protocol.
+//! 2. It raises itself: the store changes its format, and the hello lists no earlier one.
 //! 3. Every board that is raised tells all members, which raise themselves. So does a board that
 //!    meets a raised member's hello. The store commits in order, and refuses own keys before its
 //!    raise, so no link has to wait.
 //!
-//! A board that is not ready has no protocol in common with a raised one, and stays outside with
+//! A board that is not ready has no format in common with a raised one, and stays outside with
 //! its data. A ring that meets a raised ring raises itself first, and stays apart until it can.
-//!
-//! Older boards cannot stay in a raised ring, because files would need a second placement that
-//! leaves them out.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,11 +21,9 @@ use bytes::Bytes;
 
 use super::Files;
 use crate::board::context::{Context, Notice, StorePurpose};
-use crate::session::{VERSION_HISTORY, VERSION_RAISED};
-use roundel_base::call::{
-    Call, CallError, CallId, HealthProblem, Rejection, Reply, Unavailability,
-};
-use roundel_base::endpoint::Name;
+use crate::session::Format;
+use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Unavailability};
+use roundel_base::health::{Board, Problem, Release};
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::store::{Batch, Change, META_HISTORY, META_RAISED, StoreError};
@@ -42,29 +37,14 @@ const RETRY_TIME: Duration = Duration::from_secs(10);
 /// A board or ring that stays apart is reported for this long. It tries again more often.
 const PROBLEM_SHOWN_TIME: Duration = Duration::from_secs(120);
 
-/// The format that a raise leads to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::board) enum Format {
-    #[default]
-    Files,
-    History,
-}
-
 impl Format {
     pub(in crate::board) fn is_reached(self, cx: &Context) -> bool {
-        match self {
-            Format::Files => cx.files.is_raised,
-            Format::History => cx.files.has_history,
-        }
+        cx.format() >= self
     }
 
     /// Returns whether this board has the format, or is ready for it.
     pub(super) fn is_allowed(self, cx: &Context) -> bool {
-        let protocol = match self {
-            Format::Files => VERSION_RAISED,
-            Format::History => VERSION_HISTORY,
-        };
-        self.is_reached(cx) || (cx.protocols.contains(&protocol) && !cx.is_partial())
+        self.is_reached(cx) || !(cx.is_on_trial || cx.is_partial())
     }
 }
 
@@ -81,7 +61,7 @@ pub(super) struct Raise {
     retry_at: Option<Time>,
     /// The probe was started by a meeting with a raised ring.
     is_for_merge: bool,
-    problem: Option<(HealthProblem, Time)>,
+    problem: Option<(Release, Time)>,
 }
 
 impl Raise {
@@ -172,20 +152,9 @@ impl Files {
             self.raise_self(cx, format);
             return Ok(());
         }
-        // A release that has files and no history closes the link at this probe.
-        let is_older = |id: &&Id| {
-            cx.lists_protocol(id, VERSION_RAISED) && !cx.lists_protocol(id, VERSION_HISTORY)
-        };
-        if let Some(older) = others
-            .iter()
-            .find(is_older)
-            .filter(|_| format == Format::History)
-        {
-            return Err(Unavailability::RaiseNeedsUpdate(cx.name_of(older)).into());
-        }
         for other in &others {
             let probe = match format {
-                Format::Files => FileMessage::Probe,
+                Format::Keys | Format::Files => FileMessage::Probe,
                 Format::History => FileMessage::ProbeHistory,
             };
             self.send(cx, *other, probe);
@@ -207,8 +176,8 @@ impl Files {
         }
     }
 
-    /// Handles a board that is not ready. An older release shows that with an error frame.
-    pub(in crate::board) fn on_unready(&mut self, cx: &mut Context, from: Id, format: Format) {
+    /// Handles a board that is not ready.
+    pub(super) fn on_unready(&mut self, cx: &mut Context, from: Id, format: Format) {
         if self
             .raise
             .probe
@@ -265,20 +234,18 @@ impl Files {
     }
 
     /// Remembers a board that is refused because it is not ready, so that `status` can name it.
-    pub(in crate::board) fn note_unready(&mut self, cx: &Context, name: Name) {
-        self.raise.problem = Some((HealthProblem::CannotStoreFiles(name), cx.now.time));
+    pub(in crate::board) fn note_unready(&mut self, cx: &Context, board: Board) {
+        self.raise.problem = Some((Release::WithoutFormat(board), cx.now.time));
     }
 
     /// Reports a board or ring that stays apart because of the raise.
-    pub(in crate::board) fn problem(&self, cx: &Context) -> Option<HealthProblem> {
+    pub(in crate::board) fn problem(&self, cx: &Context) -> Option<Problem> {
         let (problem, at) = self.raise.problem.as_ref()?;
         let is_solved = match problem {
-            HealthProblem::CannotStoreFiles(name) => {
-                cx.linked.values().any(|it| it.contact.name == *name)
-            }
+            Release::WithoutFormat(board) => cx.linked.keys().any(|id| board.is(id)),
             _ => false,
         };
-        (!is_solved && cx.now.time.since(*at) < PROBLEM_SHOWN_TIME).then(|| problem.clone())
+        (!is_solved && cx.now.time.since(*at) < PROBLEM_SHOWN_TIME).then(|| problem.clone().into())
     }
 
     fn raise_self(&mut self, cx: &mut Context, format: Format) {
@@ -286,8 +253,7 @@ impl Files {
         self.raise
             .probe
             .take_if(|_| is_history || self.raise.format == format);
-        let is_apart =
-            |it: &mut (HealthProblem, Time)| matches!(it.0, HealthProblem::ApartFromFiles(_));
+        let is_apart = |it: &mut (Release, Time)| matches!(it.0, Release::CannotMerge(_));
         self.raise.problem.take_if(is_apart);
         cx.files.has_history |= is_history;
         if !std::mem::replace(&mut cx.files.is_raised, true) {
@@ -297,7 +263,7 @@ impl Files {
         cx.notify(Notice::Raised);
         for other in cx.online_peers() {
             let raised = match format {
-                Format::Files => FileMessage::Raised,
+                Format::Keys | Format::Files => FileMessage::Raised,
                 Format::History => FileMessage::RaisedForHistory,
             };
             self.send(cx, other, raised);
@@ -355,7 +321,7 @@ impl Files {
     fn fail_raise(&mut self, cx: &mut Context, error: CallError) {
         self.raise.probe = None;
         if std::mem::take(&mut self.raise.is_for_merge) {
-            let problem = HealthProblem::ApartFromFiles(error.to_string());
+            let problem = Release::CannotMerge(error.to_string());
             self.raise.problem = Some((problem, cx.now.time));
         }
         for (call, _) in std::mem::take(&mut self.raise.calls) {

@@ -10,7 +10,6 @@ use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::capacity;
 use roundel_base::id::Id;
 use roundel_base::integrity::{BoardSpace, FileReplicaChoice, FileReplicas};
-use roundel_base::internal::InternalReply;
 use roundel_base::object::{FileReply, StoreUsage};
 use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::table::Table;
@@ -129,7 +128,7 @@ impl Files {
 
 fn reply(replicas: FileReplicas, wants_replicas: bool) -> Reply {
     match wants_replicas {
-        true => Reply::Check(InternalReply::Replicas(Box::new(replicas))),
+        true => Reply::Replicas(Box::new(replicas)),
         false => Reply::File(FileReply::Usage(Box::new(replicas.usage))),
     }
 }

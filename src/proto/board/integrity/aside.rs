@@ -22,7 +22,7 @@ use super::import::{self, Addition, Naming, Plan, RingTag};
 use super::lookup::{Answer, KEYS_MAX, Lookup};
 use super::survey::Purpose;
 use super::verdict::{Verdict, judge};
-use super::{Backoff, Integrity, KEEP_HOURS, has_reports, replica_count};
+use super::{Backoff, Integrity, KEEP_HOURS, replica_count};
 use crate::board::context::{
     AsideReason, Context, DataLoad, DataStore, LoadPurpose, Notice, Phase, StorePurpose,
 };
@@ -333,10 +333,8 @@ impl Integrity {
             reason == Some(AsideReason::Moved) && !self.is_at_origin(cx) && !cx.is_alone();
         let is_handed_off = matches!(reason, Some(AsideReason::Left | AsideReason::Moved))
             && self.ledger.kept_until.is_none()
-            && !cx.is_partial()
-            // An older release does not say whether it has lost anything.
-            && cx.storage_member_ids().iter().all(|id| has_reports(cx, id));
-        let is_outsider = reason == Some(AsideReason::Removed) && cx.imports_data();
+            && !cx.is_partial();
+        let is_outsider = reason == Some(AsideReason::Removed);
         let earlier = self.view_before_removals(cx);
         for (item, answers) in std::mem::take(&mut pass.page)
             .into_iter()

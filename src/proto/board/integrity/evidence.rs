@@ -9,9 +9,10 @@
 use std::time::Duration;
 
 use super::horizon::{IN_SYNC, VOID};
-use super::{Backoff, Integrity, has_reports};
+use super::{Backoff, Integrity};
 use crate::board::context::{AsideReason, Context, Notice, Phase, Timer};
-use roundel_base::call::{HealthProblem, Risk};
+use roundel_base::call::Risk;
+use roundel_base::health::Problem;
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, Finding};
 use roundel_wire::peer::Message;
@@ -149,7 +150,7 @@ impl Integrity {
     }
 
     /// Returns the problems of all members. One that concerns the whole ring appears once.
-    pub(in crate::board) fn problems(&self, cx: &Context) -> Vec<HealthProblem> {
+    pub(in crate::board) fn problems(&self, cx: &Context) -> Vec<Problem> {
         let (mut problems, mut shared) = (Vec::new(), Vec::new());
         for (id, finding) in self.all_findings(cx) {
             let is_in_the_way = |bytes| bytes > 0 && cx.data.without_room.contains(&id);
@@ -167,8 +168,7 @@ impl Integrity {
                 }
                 shared.push(kind);
             }
-            let board = (id != cx.me).then(|| cx.name_of(&id));
-            problems.push(HealthProblem::Data { board, finding });
+            problems.push(Problem::of_finding(cx.named(&id), finding));
         }
         problems
     }
@@ -201,7 +201,7 @@ impl Integrity {
             return Vec::new();
         }
         let is_confirmed = |id: &Id| match self.reports.current(cx, id) {
-            None => !has_reports(cx, id),
+            None => false,
             Some(_) if cx.is_diskless() => true,
             Some(report) => {
                 let horizons = [report.horizon, self.ledger.horizons.get(id).copied()];

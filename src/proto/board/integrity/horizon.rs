@@ -21,7 +21,7 @@
 //!
 //! Only a witness proves a removal. Any other replica that lacks a record may be blank or behind.
 
-use super::{Integrity, has_reports, replica_count};
+use super::{Integrity, replica_count};
 use crate::board::context::{AsideReason, Context, Phase, Rule};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Finding, Probe};
@@ -228,7 +228,6 @@ impl Integrity {
             return Testimony::Until(IN_SYNC);
         }
         let horizon = match self.reports.current(cx, id) {
-            _ if !has_reports(cx, id) => self.horizon_of_older_release(cx, id),
             Some(report) => report.horizon.filter(|_| !report.is_undecided),
             None => return Testimony::Unknown,
         };
@@ -278,21 +277,6 @@ impl Integrity {
             Some(until) => Testimony::Until(*until),
             None => Testimony::Nothing,
         }
-    }
-
-    /// Estimates the horizon of a peer that keeps none, from this board's own records.
-    fn horizon_of_older_release(&self, cx: &Context, id: &Id) -> Option<Stamp> {
-        let origin = self.ledger.origin.as_ref();
-        let origin = origin.filter(|_| self.is_at_origin(cx))?;
-        let before = origin.members.iter().find(|it| it.id == *id)?;
-        let reason = self.ledger.undecided;
-        if reason.is_some_and(|it| it != AsideReason::Damaged) {
-            // The ring confirmed every record that it had not seen.
-            return Some(IN_SYNC);
-        }
-        let cut_off = origin.partition.as_ref().filter(|it| it.from.contains(id));
-        (cx.roster_entry(id)?.generation == before.generation)
-            .then(|| cut_off.map_or(IN_SYNC, |it| Stamp(it.since)))
     }
 
     /// Returns the time up to which the online boards have every write of the ring, if some storage

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::survey::Purpose;
-use super::{Backoff, Integrity, has_reports};
+use super::{Backoff, Integrity};
 use crate::board::context::{Context, Leaving, Notice, Rule};
 use roundel_base::call::Unavailability;
 use roundel_base::id::Id;
@@ -78,7 +78,7 @@ impl Integrity {
         let failed = answers.iter().filter(|(_, report)| has_failed(report));
         let failed: Vec<String> = failed.map(|(id, _)| cx.name_of(id)).collect();
         let mut peers = cx.online_storage_peers().into_iter();
-        let has_all = peers.all(|id| answers.contains_key(&id) || !has_reports(cx, &id));
+        let has_all = peers.all(|id| answers.contains_key(&id));
         let is_last = leave.action == Action::ProbeWrite;
         let is_scrubbing = !is_last && answers.values().any(|it| it.state.is_busy);
         let result = if !failed.is_empty() {

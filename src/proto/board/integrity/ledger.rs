@@ -22,8 +22,10 @@ use roundel_base::member::{ClusterId, Entry};
 use roundel_base::store::{Batch, Change};
 use roundel_base::version::Stamp;
 
-/// The value of the meta [`META_INTEGRITY`]. A later release may append fields.
+/// The value of the meta [`META_INTEGRITY`]. New fields are appended, and have their defaults in
+/// the ledgers of earlier releases.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Ledger {
     /// Hours of running time.
     pub(super) hours: u32,
@@ -91,8 +93,7 @@ pub(super) enum Cause {
 
 impl Ledger {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        // The last fields are zero if an older release has written it.
-        postcard::from_bytes(&[bytes, &[0; 13]].concat()).ok()
+        crate::migrate::appended::decode(bytes)
     }
 
     pub(super) fn reports_loss(&self) -> bool {

@@ -2,7 +2,7 @@
 //! if every board denies having it.
 //!
 //! This module reads the versions of a list of keys, each from chosen boards. It uses the reads of
-//! replicas, which every release answers.
+//! replicas.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,7 +85,7 @@ impl Lookup {
                 let read = Message::Read {
                     operation,
                     agreement: cx.agreement([&key]),
-                    whole: !cx.supports_heads(board) && !cx.lists_current_protocol(board),
+                    whole: false,
                     key,
                 };
                 cx.send(board, &read);

@@ -61,13 +61,11 @@ use bytes::Bytes;
 use self::ledger::Ledger;
 pub use self::ledger::{has_all_records, reports_loss};
 use super::context::{Context, DataEvent, DataLoad, DataStore, LoadPurpose, Phase, Timer};
-use crate::session::VERSION_INTEGRITY;
-use roundel_base::call::{CallError, CallId, Reply};
+use roundel_base::call::{Call, CallError, CallId, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::{
     META_INTEGRITY, META_LOST_FILES, META_PREVIOUS, META_TWO_REPLICAS, Probe,
 };
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::member::IncarnationId;
 use roundel_base::pair::META_WRITTEN_LOST;
 use roundel_base::store::{Loaded, StoreError};
@@ -127,11 +125,6 @@ impl Backoff {
     fn is_waiting(&self, now: Time) -> bool {
         self.due.is_some_and(|due| now < due)
     }
-}
-
-/// Returns whether both this board and another one use protocol 6.
-fn has_reports(cx: &Context, id: &Id) -> bool {
-    cx.lists_protocol(&cx.me, VERSION_INTEGRITY) && cx.lists_protocol(id, VERSION_INTEGRITY)
 }
 
 /// Returns the number of replicas that the ring aims for.
@@ -222,11 +215,10 @@ impl Integrity {
             DataEvent::BlockRefused(id) => room::ask_for_room(cx, &id),
             DataEvent::Equal(id) if self.is_known_in_sync(cx, &id) => return,
             DataEvent::Equal(id) => self.announce_sync(cx, id),
-            DataEvent::ReceivedAll(id) if has_reports(cx, &id) => {
+            DataEvent::ReceivedAll => {
                 self.kept.repeat(cx);
                 self.audit.repeat_if_unsettled(cx)
             }
-            DataEvent::ReceivedAll(id) => self.on_synced(cx, id, Vec::new()),
         }
         self.advance(cx);
     }
@@ -236,29 +228,27 @@ impl Integrity {
         &mut self,
         cx: &mut Context,
         id: CallId,
-        call: InternalCall,
+        call: Call,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_store()?;
         let reply = match call {
-            InternalCall::Survey(action) => {
+            Call::Survey(action) => {
                 self.survey_for_client(cx, id, action)?;
                 None
             }
-            InternalCall::Aside(after) => {
+            Call::ListAside(after) => {
                 cx.load(aside::page_after(after), LoadPurpose::List(id));
                 None
             }
-            InternalCall::Audit => {
+            Call::Audit => {
                 self.audit.request(cx);
                 Some(Reply::Done)
             }
-            InternalCall::Incomplete => {
+            Call::Incomplete => {
                 let files = self.incomplete_files(cx).map(Box::new);
-                return Ok(Some(Reply::Check(InternalReply::Incomplete(files))));
+                return Ok(Some(Reply::Incomplete(files)));
             }
-            InternalCall::Survivor => {
-                Some(Reply::Check(InternalReply::Survivor(self.survivor_ms(cx))))
-            }
+            Call::Survivor => Some(Reply::Survivor(self.survivor_ms(cx))),
             _ => {
                 return Err(CallError::Internal(
                     "the call belongs to another part".into(),

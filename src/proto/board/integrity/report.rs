@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::Integrity;
 use super::aside::Goal;
-use super::{Integrity, has_reports};
 use crate::board::context::{Context, DataLoad, LoadPurpose, Phase, Rule};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, DataState, DiskState, Finding, Probe};
@@ -213,17 +213,10 @@ impl Integrity {
         }
     }
 
-    pub(super) fn send_report(&mut self, cx: &mut Context, to: Id, mut report: Report) {
+    pub(super) fn send_report(&mut self, cx: &mut Context, to: Id, report: Report) {
         if to == cx.me {
             self.note_answer(to, &report);
-        } else if has_reports(cx, &to) {
-            if !cx.lists_protocol(&to, crate::session::VERSION_FLOORS) {
-                report
-                    .state
-                    .findings
-                    .retain(|it| !matches!(it, Finding::FilesOffline(_) | Finding::Kept(..)));
-                report.files.retain(|it| !it.lost.is_empty());
-            }
+        } else {
             let message = IntegrityMessage::Report(Box::new(report));
             cx.send(&to, &Message::Integrity(message));
         }

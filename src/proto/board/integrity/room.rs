@@ -9,7 +9,7 @@
 
 use bytes::Bytes;
 
-use super::{Integrity, has_reports, replica_count};
+use super::{Integrity, replica_count};
 use crate::board::context::{Context, DataStore, Notice, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, FileReplicaChoice, Finding, META_TWO_REPLICAS};
@@ -23,13 +23,11 @@ const THREE: &[u8] = &[3];
 
 /// Asks a board that has refused a block for its report.
 pub(super) fn ask_for_room(cx: &mut Context, board: &Id) {
-    if has_reports(cx, board) {
-        let (request, action) = (0, Action::Report);
-        cx.send(
-            board,
-            &Message::Integrity(IntegrityMessage::Ask { request, action }),
-        );
-    }
+    let (request, action) = (0, Action::Report);
+    cx.send(
+        board,
+        &Message::Integrity(IntegrityMessage::Ask { request, action }),
+    );
 }
 
 /// Returns the choice that the value of [`META_TWO_REPLICAS`] records.

@@ -5,13 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Integrity, has_reports};
+use super::Integrity;
 use crate::board::context::{Context, Phase};
-use crate::session::VERSION_FLOORS;
 use roundel_base::call::{CallError, CallId, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, BoardData};
-use roundel_base::internal::InternalReply;
 use roundel_base::time::Time;
 use roundel_wire::peer::Message;
 use roundel_wire::peer::integrity::{IntegrityMessage, Report};
@@ -48,12 +46,6 @@ fn surveyed(cx: &Context) -> Vec<Id> {
     }
 }
 
-/// Returns whether another board can decode an action.
-fn supports(cx: &Context, id: &Id, action: &Action) -> bool {
-    let is_new = matches!(action, Action::Dismiss(_));
-    has_reports(cx, id) && (!is_new || cx.lists_protocol(id, VERSION_FLOORS))
-}
-
 impl Integrity {
     /// Starts a survey for a client, or adds the client to a running one with the same action.
     pub(super) fn survey_for_client(
@@ -79,7 +71,7 @@ impl Integrity {
         let mut boards = surveyed(cx);
         boards.retain(|id| match *id == cx.me {
             true => matches!(purpose, Purpose::Clients(_)),
-            false => cx.is_online(id) && supports(cx, id, &action),
+            false => cx.is_online(id),
         });
         let survey = Survey {
             purpose,
@@ -141,8 +133,8 @@ impl Integrity {
                 Purpose::Review(pass) => self.load_aside(cx, pass),
                 Purpose::Leave => self.on_receivers_surveyed(cx, &survey.answers),
                 Purpose::Clients(calls) => {
-                    let rows = rows(cx, &survey.action, survey.answers);
-                    let reply = Reply::Check(InternalReply::Boards(rows));
+                    let rows = rows(cx, survey.answers);
+                    let reply = Reply::Boards(rows);
                     for call in calls {
                         cx.out.answer(call, Ok(reply.clone()));
                     }
@@ -152,12 +144,11 @@ impl Integrity {
     }
 }
 
-fn rows(cx: &Context, action: &Action, mut answers: BTreeMap<Id, Report>) -> Vec<BoardData> {
+fn rows(cx: &Context, mut answers: BTreeMap<Id, Report>) -> Vec<BoardData> {
     let row = |id: Id| {
         let (state, files) = match answers.remove(&id) {
             Some(report) => (Ok(report.state), report.files),
             None if id != cx.me && !cx.is_online(&id) => (Err("it is offline"), Vec::new()),
-            None if !supports(cx, &id, action) => (Err("it runs an older release"), Vec::new()),
             None => (Err("its disk did not answer in time"), Vec::new()),
         };
         let name = cx.name_of(&id);

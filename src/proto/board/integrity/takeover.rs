@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::aside::is_member;
 use super::horizon::IN_SYNC;
 use super::ledger::Ledger;
-use super::{Backoff, Integrity, has_reports};
+use super::{Backoff, Integrity};
 use crate::board::context::{
     AsideReason, Context, DataLoad, FormerStore, LoadPurpose, PartitionRecord, Phase,
 };
@@ -141,11 +141,10 @@ impl Integrity {
     fn may_judge(&self, cx: &Context) -> bool {
         let peers = cx.online_storage_peers();
         let has_sent = |id: &Id| {
-            let is_silent = !has_reports(cx, id)
-                || self
-                    .reports
-                    .current(cx, id)
-                    .is_some_and(|it| it.is_undecided);
+            let is_silent = self
+                .reports
+                .current(cx, id)
+                .is_some_and(|it| it.is_undecided);
             !cx.unsynced.contains(id)
                 && (is_silent || self.ledger.horizons.get(id) == Some(&IN_SYNC))
         };

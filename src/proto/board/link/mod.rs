@@ -17,7 +17,7 @@ use bytes::Bytes;
 use self::session::LinkSession;
 use super::context::{Context, LinkedPeer, Notice, Phase, Timer};
 use super::outbox::{LinkCommand, LinkId, Route, Transmit};
-use crate::session::{Handshake, VERSION_HEADS, VERSION_HISTORY, VERSION_RAISED};
+use crate::session::Handshake;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
@@ -249,9 +249,6 @@ impl Links {
             link: id,
             remote,
             contact: hello.contact.clone(),
-            supports_heads: [VERSION_HEADS, VERSION_RAISED, VERSION_HISTORY]
-                .iter()
-                .any(|it| hello.versions.contains(it)),
             last_used: cx.now.time,
         };
         if let Some(other) = cx.linked.insert(peer, linked) {

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use super::{Context, LinkId, Links, Notice, Timer};
 use crate::board::context::JoinRequest;
-use roundel_base::call::HealthProblem;
 use roundel_base::endpoint::SocketAddr;
+use roundel_base::health::{Board, Membership, Problem};
 use roundel_base::id::Id;
 use roundel_base::member::{ClusterId, Contact};
 use roundel_base::table::Table;
@@ -220,16 +220,15 @@ impl Links {
     }
 
     /// Returns a problem for each board that tried to join and is unreachable.
-    pub(in crate::board) fn unreachable_problems(&self, cx: &Context) -> Vec<HealthProblem> {
+    pub(in crate::board) fn unreachable_problems(&self, cx: &Context) -> Vec<Problem> {
         let unreached = self.routes.unreached.iter();
         let recent = unreached.filter(|(id, (_, tried))| {
             cx.now.time.since(*tried) < REPORT_TIME && !cx.is_member(id)
         });
         recent
-            .map(|(id, (contact, _))| HealthProblem::Unreached {
-                name: contact.name.clone(),
-                id: *id,
-                endpoint: contact.endpoint,
+            .map(|(id, (contact, _))| {
+                let board = Board::new(*id, Some(contact.name.as_str()));
+                Membership::Unreached(board, contact.endpoint).into()
             })
             .collect()
     }

@@ -42,8 +42,6 @@ pub(in crate::board) struct LinkSession {
     pub(in crate::board) is_same_ring: bool,
     /// The peer had a confirmed key at its hello.
     pub(in crate::board) is_confirmed: bool,
-    /// Both boards list protocol 5.
-    pub(in crate::board) can_encrypt: bool,
     /// The link was made under a key that somebody outside the ring may have. The owner's
     /// credential and the setting "private" are neither sent nor accepted on it.
     pub(in crate::board) is_untrusted: bool,
@@ -54,7 +52,7 @@ pub(in crate::board) struct LinkSession {
 impl LinkSession {
     /// Returns whether the setting "private" is exchanged on this link.
     pub(in crate::board) fn has_privacy(&self) -> bool {
-        self.keys.is_some() && self.can_encrypt && !self.is_untrusted
+        self.keys.is_some() && !self.is_untrusted
     }
 
     /// Encrypts a message for the peer. Returns its sequence number and the ciphertext.

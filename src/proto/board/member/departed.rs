@@ -11,24 +11,21 @@
 //! usual name would tell backup programs that their files do not exist.
 
 use super::*;
-use roundel_base::call::HealthProblem;
+use roundel_base::health::Membership;
 
 impl Member {
     /// Returns the problem of a board without a ring that waits for its former one.
-    pub(in crate::board) fn awaited_ring(&self, cx: &Context) -> Option<HealthProblem> {
+    pub(in crate::board) fn awaited_ring(&self, cx: &Context) -> Option<Membership> {
         let others = cx
             .storage_member_ids()
             .into_iter()
             .filter(|id| *id != cx.me);
-        let wait = if self.membership.has_new_disk {
-            Duration::MAX
-        } else if cx.data.awaits_ring {
-            (self.membership.since + cx.settings.grace_time).since(cx.now.time)
-        } else {
-            return None;
-        };
-        let names = others.map(|id| cx.name_of(&id)).collect();
-        Some(HealthProblem::AwaitsRing { names, wait })
+        if self.membership.has_new_disk {
+            return Some(Membership::AwaitsRingEmpty);
+        }
+        let wait = (self.membership.since + cx.settings.grace_time).since(cx.now.time);
+        let boards = others.map(|id| cx.named(&id));
+        (cx.data.awaits_ring).then(|| Membership::AwaitsRing(boards.collect(), wait))
     }
 
     /// Continues with the local data at once, if this board is waiting for its ring.

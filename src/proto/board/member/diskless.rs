@@ -26,7 +26,8 @@
 //! all such boards.
 
 use super::*;
-use roundel_base::call::{HealthProblem, MemberView, Unavailability};
+use roundel_base::call::{MemberView, Unavailability};
+use roundel_base::health::{self, Disk, Problem};
 
 impl Member {
     /// Tells a board without a ring not to wait for this one to found, by sending it a diskless
@@ -130,11 +131,12 @@ impl Member {
     }
 
     /// Returns the problems to report while no ring has admitted this board.
-    pub(in crate::board) fn waiting_problems(&self) -> Vec<HealthProblem> {
+    pub(in crate::board) fn waiting_problems(&self) -> Vec<Problem> {
         let refused = self.membership.refused.iter();
-        let refused = refused.map(|(reason, _)| HealthProblem::NotAdmitted(reason.clone()));
-        std::iter::once(HealthProblem::NoRingToFound)
+        let refused = refused.map(|(reason, _)| health::Membership::NotAdmitted(reason.clone()));
+        std::iter::once(health::Membership::NoRingToFound)
             .chain(refused)
+            .map(Problem::from)
             .collect()
     }
 
@@ -143,16 +145,18 @@ impl Member {
         &self,
         cx: &Context,
         members: &[MemberView],
-    ) -> Vec<HealthProblem> {
-        let own = cx
-            .settings
-            .diskless
-            .iter()
-            .cloned()
-            .map(HealthProblem::Diskless);
+    ) -> Vec<Problem> {
+        let missing = |id, reason| Disk::Missing {
+            board: cx.named(id),
+            reason,
+            former: None,
+        };
+        let own = (cx.settings.diskless.clone()).map(|reason| missing(&cx.me, Some(reason)));
         let others = members.iter().filter(|m| m.id != cx.me && m.alive);
         let others = others.filter(|m| m.standing == Standing::Diskless);
-        own.chain(others.map(|m| HealthProblem::DisklessMember(cx.name_of(&m.id))))
+        own.into_iter()
+            .chain(others.map(|m| missing(&m.id, None)))
+            .map(Problem::from)
             .collect()
     }
 }

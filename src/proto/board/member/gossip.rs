@@ -64,13 +64,11 @@ impl Member {
         &self,
         cx: &Context,
         digest: RosterDigest,
-        sender: Option<(&Id, &Cluster)>,
+        sender: Option<&Cluster>,
     ) -> RingReply {
         // This board is about to yield to the sender's ring, or to compare their weights.
         let merges = |mine: ClusterId| {
-            sender.is_some_and(|(id, theirs)| {
-                theirs.id < mine || (theirs.id != mine && cx.compares_weights(id))
-            })
+            sender.is_some_and(|theirs| theirs.id < mine || (theirs.id != mine && !cx.is_partial()))
         };
         match &cx.roster {
             Some(roster) if merges(roster.cluster().id) => RingReply::Same,

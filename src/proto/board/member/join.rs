@@ -89,7 +89,7 @@ impl Member {
             return RingReply::Same;
         }
         // The joiner saw the id that this ring had before it yielded.
-        let is_by_id = !diskless && !cx.compares_weights(&from);
+        let is_by_id = !diskless && cx.is_partial();
         let has_yielded = is_by_id && bootstrap::yields_to(roster.cluster().id, cluster);
         if has_yielded || self.is_position_busy(cx, &from) {
             return RingReply::Same;
@@ -431,7 +431,7 @@ impl Member {
             cx.unsynced.remove(&from);
             self.check_caught_up(cx);
             self.clear_partition(cx);
-            cx.notify(Notice::Data(DataEvent::ReceivedAll(from)));
+            cx.notify(Notice::Data(DataEvent::ReceivedAll));
             self.check_coverage(cx);
         }
     }

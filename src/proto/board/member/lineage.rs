@@ -19,7 +19,6 @@ use serde::{Deserialize, Serialize};
 use super::*;
 use crate::board::context::Rule;
 use crate::board::outbox::LinkId;
-use crate::session::{VERSION_FLOORS, VERSION_INTEGRITY};
 use roundel_base::integrity::{Checkpoint, META_LINEAGE};
 use roundel_base::member::IncarnationId;
 use roundel_base::store::{Batch, Change};
@@ -129,12 +128,7 @@ impl Lineage {
     /// Names a peer's last checkpoint, before anything else is sent on its new link.
     pub(in crate::board) fn on_link(&mut self, cx: &mut Context, link: LinkId, peer: &Contact) {
         self.sent.remove(&peer.id);
-        if let Some(seen) = self
-            .stored
-            .seen
-            .get(&peer.id)
-            .filter(|_| peer.lists_protocol(VERSION_FLOORS))
-        {
+        if let Some(seen) = self.stored.seen.get(&peer.id) {
             cx.out
                 .transmit(link, &Message::Integrity(IntegrityMessage::Seen(*seen)));
         }
@@ -164,9 +158,6 @@ impl Lineage {
             return;
         }
         self.next_tick = now + TICK;
-        let takes_part = |id: &Id| {
-            cx.lists_protocol(id, VERSION_FLOORS) && cx.lists_protocol(&cx.me, VERSION_INTEGRITY)
-        };
         let is_small = !cx.is_partial() && cx.storage_members().nth(BOARDS_MAX).is_none();
         let Some(ring) = cx
             .ring_id()
@@ -176,7 +167,7 @@ impl Lineage {
         };
         // A peer that has sent its items has named its checkpoint before.
         let mut peers = cx.online_storage_peers();
-        peers.retain(|id| takes_part(id) && !cx.unsynced.contains(id));
+        peers.retain(|id| !cx.unsynced.contains(id));
         if newest != self.last.0 && now >= self.last.1 && !peers.is_empty() {
             self.last = (newest, now + cx.settings.tombstone_age / 2);
             let number = self.stored.last_number();

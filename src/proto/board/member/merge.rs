@@ -2,8 +2,8 @@
 //! then plugged in at home.
 //!
 //! The boards of one ring *yield*: each leaves its ring by itself, and joins the other.
-//! `board/weight.rs` decides which ring that is. With an earlier release, and in mode `partial`, it
-//! is the one with the higher id.
+//! `board/weight.rs` decides which ring that is. In mode `partial`, it is the one with the higher
+//! id.
 //!
 //! ```text
 //! member ──yields──▶ in no ring, sets its records aside ──▶ join request ──admitted──▶ Joining
@@ -15,7 +15,6 @@
 //! them. A board that has never stored a record skips these steps.
 
 use super::*;
-use crate::session::VERSION_IMPORT;
 
 /// A board that the other ring has not admitted after this time returns to its own.
 const ADMISSION_TIME_MAX: Duration = Duration::from_secs(6);
@@ -60,36 +59,13 @@ impl Member {
             cx.counters.count("merges_refused");
         } else if cx.is_stranded() {
             self.yield_to(cx, from, theirs.id);
-        } else if cx.compares_weights(from) {
+        } else if !cx.is_partial() {
             cx.notify(Notice::OtherRing(*from, theirs.id));
         } else if theirs.id < mine.id {
             self.yield_to(cx, from, theirs.id);
         } else if !cx.is_diskless() {
             cx.push_roster(from, CallPurpose::Exchange);
         }
-    }
-
-    /// Handles the hello of a board of another ring.
-    pub(super) fn on_other_ring_up(
-        &mut self,
-        cx: &mut Context,
-        hello: &Hello,
-        mine: &Cluster,
-        is_confirmed: bool,
-    ) {
-        let (peer, Some(theirs)) = (&hello.contact.id, &hello.cluster) else {
-            return;
-        };
-        // Only this board can follow the rules of an import, so it yields unless it is confirmed.
-        let may_yield = !cx.data.has_records || !is_confirmed;
-        let may_yield = may_yield && cx.is_alone() && !cx.is_partial();
-        let is_older = cx.imports_data() && !cx.lists_protocol(peer, VERSION_IMPORT);
-        if may_yield && is_older && hello.high_water > Stamp(0) && theirs.mode == mine.mode {
-            // That board would yield to a lower id, but cannot join a board without a ring.
-            self.leave_ring(cx);
-            return self.request_join(cx, peer);
-        }
-        self.handle_other_ring(cx, peer, mine, theirs);
     }
 
     /// Connects to a full member of another ring, if its roster came from a board that is still
@@ -99,7 +75,7 @@ impl Member {
             let mut entries = state.entries.iter();
             entries.any(|it| it.id == *id && it.standing == Standing::Member)
         };
-        if is_full(from) || !cx.compares_weights(from) {
+        if is_full(from) || cx.is_partial() {
             return;
         }
         let members = state.contacts.iter().filter(|it| is_full(&it.id));
@@ -160,7 +136,7 @@ impl Member {
             // This board and the members may have declared each other down.
             self.reset_detector(cx, cx.detector.me().renewal + 1);
         }
-        if cx.imports_data() && (was_active || cx.roster.is_some() && !is_stored_ring(cx, ring)) {
+        if was_active || cx.roster.is_some() && !is_stored_ring(cx, ring) {
             cx.notify(Notice::RingChanged);
         }
         was_active
@@ -196,5 +172,5 @@ fn is_stored_ring(cx: &Context, ring: ClusterId) -> bool {
 
 /// Returns whether the store may have records in effect that are not from this ring.
 fn brings_records(cx: &Context, ring: ClusterId) -> bool {
-    cx.data.has_records && cx.imports_data() && !cx.is_diskless() && !is_stored_ring(cx, ring)
+    cx.data.has_records && !cx.is_diskless() && !is_stored_ring(cx, ring)
 }

@@ -353,7 +353,6 @@ impl Member {
         cx: &mut Context,
         remote: SocketAddr,
         hello: Hello,
-        is_confirmed: bool,
     ) {
         let peer = hello.contact.id;
         if !cx.is_online(&peer) {
@@ -399,7 +398,7 @@ impl Member {
                 }
                 match theirs {
                     Some(theirs) if theirs.id != mine.id => {
-                        self.on_other_ring_up(cx, &hello, &mine, is_confirmed);
+                        self.handle_other_ring(cx, &peer, &mine, theirs);
                     }
                     Some(_) if hello.knowledge != cx.gossip_digest() => cx.compare_rosters(&peer),
                     Some(_) => {}

@@ -28,7 +28,7 @@ fn find<'a>(entries: &'a [Entry], board: &Entry) -> Option<&'a Entry> {
 pub(super) fn resolve(cx: &Context, theirs: &RosterState) -> Option<Resolution> {
     let there = storage_members(&theirs.entries);
     let is_shared = there.iter().any(|it| cx.is_storage_member(&it.id));
-    if is_shared || !cx.imports_data() || cx.is_partial() {
+    if is_shared || cx.is_partial() {
         return None;
     }
     let mine = cx.roster.as_ref()?.state().entries;

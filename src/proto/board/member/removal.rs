@@ -60,7 +60,7 @@ impl Member {
         for board in overdue.into_iter().filter(|_| may_vote) {
             let Some(generation) = self
                 .generation_of(cx, &board)
-                .filter(|_| is_dispensable(cx, &board))
+                .filter(|_| is_dispensable(cx, &board) && !cx.runs_too_old(&board))
             else {
                 continue;
             };
@@ -165,7 +165,7 @@ impl Member {
         board: &Id,
     ) -> Option<RemovalProgress> {
         let offline = self.membership.absence.absent_for(cx.now.time, board)?;
-        if cx.only_holders(*board).is_some() {
+        if cx.only_holders(*board).is_some() || cx.runs_too_old(board) {
             return None;
         }
         let (votes, needed) = self.removal_votes(cx, board);

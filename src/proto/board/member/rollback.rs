@@ -5,7 +5,7 @@
 //! the end of its log. Either the others have seen a later start than the board remembers, or it
 //! has acknowledged a write with a timestamp that its clock has never reached.
 //!
-//! The second case is reported as the first, which every release understands: the board is told
+//! The second case is reported as the first: the board is told
 //! that its boot count was already seen, with another incarnation.
 //!
 //! The board's items were current when the backup was made. Keys that were removed since would

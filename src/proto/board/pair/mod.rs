@@ -40,7 +40,6 @@ mod watch;
 use std::time::Duration;
 
 use super::context::{Context, Notice, Phase, Rule, Timer};
-use crate::session::VERSION_FLOORS;
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
@@ -94,12 +93,6 @@ pub(super) struct Pair {
     pub(super) watch: watch::Watch,
     pub(super) rescue: rescue::Rescue,
     pub(super) claims: claim::Claims,
-}
-
-/// Returns whether this board and another one exchange statuses.
-fn has_statuses(cx: &Context, id: &Id) -> bool {
-    cx.lists_protocol(&cx.me, crate::session::VERSION_INTEGRITY)
-        && cx.lists_protocol(id, VERSION_FLOORS)
 }
 
 /// Returns whether this board's store has lost nothing that it is known to have had.
@@ -213,9 +206,6 @@ impl Pair {
             "this ring has no files, and its keys work without this"
         } else if self.is_off || !cx.settings.writes_alone {
             "failover is off; run `roundel nodes --failover on`, and leave `writes_alone` on"
-        } else if self.peer.is_some_and(|it| !has_statuses(cx, &it)) {
-            "the offline board has an older release; switch it on, or remove it with `roundel \
-             nodes --forget NAME`"
         } else {
             "the board that is left is not ready; see `roundel status`, and try again"
         }
@@ -229,8 +219,7 @@ impl Pair {
     /// Returns the peer, if it is online but could not carry on without this board yet.
     pub(super) fn unready_peer(&self, cx: &Context) -> Option<Id> {
         let is_unready = |id: &Id| !self.statuses.of(cx, id).is_some_and(|it| it.is_paired);
-        self.peer
-            .filter(|it| self.is_enabled(cx) && has_statuses(cx, it) && is_unready(it))
+        self.peer.filter(|it| self.is_enabled(cx) && is_unready(it))
     }
 
     /// Ends the state that belongs to another peer.
@@ -267,12 +256,9 @@ impl Pair {
         self.stored.save(cx, mandate, written);
     }
 
-    /// Returns the status of a peer that takes part in writes. An older release says nothing.
+    /// Returns the status of a peer that takes part in writes.
     fn present_status(&self, cx: &Context, peer: Id) -> Option<PairStatus> {
-        let status = match has_statuses(cx, &peer) {
-            true => self.statuses.of(cx, &peer),
-            false => cx.is_linked(&peer).then(PairStatus::default),
-        };
+        let status = self.statuses.of(cx, &peer);
         status.filter(|it| cx.is_online(&peer) && !it.has_resigned && !self.has_resigned)
     }
 
@@ -320,15 +306,13 @@ impl Pair {
     }
 
     fn advance_pairing(&mut self, cx: &mut Context, peer: Id) {
-        let is_current = has_statuses(cx, &peer);
         let theirs = self.statuses.of(cx, &peer).unwrap_or_default();
         let has_received =
             theirs.sent_for == Some(self.round) && self.present_status(cx, peer).is_some();
-        if self.sent_for().is_some() && (has_received || !is_current) {
+        if self.sent_for().is_some() && has_received {
             self.stored.save(cx, None, None);
         }
         let may_pair = self.is_enabled(cx)
-            && is_current
             && is_intact(cx)
             && self.stored.mandate.is_none()
             && !(theirs.has_mandate && Rule::MandateEndsPairing.is_enforced())

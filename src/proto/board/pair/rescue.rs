@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::conflict::{Copies, copy_name, has_content, object_of};
-use super::{Pair, has_statuses, is_intact};
+use super::{Pair, is_intact};
 use crate::board::context::{
     CallPurpose, Context, DataEvent, LoadPurpose, Notice, Phase, Rejoin, Rule, StorePurpose,
 };
@@ -123,9 +123,6 @@ impl Pair {
             .filter(|_| cx.pair.compared.is_empty())?;
         if self.peer != Some(other) || !cx.is_linked(&other) {
             return None;
-        } else if !has_statuses(cx, &other) {
-            // The peer was rolled back, and cannot tell.
-            return self.stored.mandate.map(|_| Some((other, Writer::Both)));
         }
         let Some(theirs) = self.statuses.of(cx, &other) else {
             return Some(None);
@@ -181,9 +178,8 @@ impl Pair {
         let Some((partner, writer)) = partner else {
             return;
         };
-        let theirs = match self.statuses.of(cx, &partner) {
-            None if has_statuses(cx, &partner) => return self.statuses.send(cx, &partner),
-            theirs => theirs.unwrap_or_default(),
+        let Some(theirs) = self.statuses.of(cx, &partner) else {
+            return self.statuses.send(cx, &partner);
         };
         // A member that was never alone lacks a removal only because it is behind.
         let was_alone = theirs.has_written || removed_count(cx) > 1;

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Pair, has_statuses, is_intact};
+use super::{Pair, is_intact};
 use crate::board::context::{ALONE_TIME, Context, DataEvent, Lone, Notice, Phase};
 use roundel_base::id::Id;
 use roundel_base::member::{IncarnationId, Standing};
@@ -42,7 +42,7 @@ impl Statuses {
     }
 
     pub(super) fn send(&mut self, cx: &mut Context, to: &Id) {
-        if has_statuses(cx, to) && (cx.is_linked(to) || cx.is_online(to)) {
+        if cx.is_linked(to) || cx.is_online(to) {
             self.number += 1;
             let message = IntegrityMessage::Pair(cx.settings.life, self.number, Box::new(self.own));
             cx.send(to, &Message::Integrity(message));
@@ -147,11 +147,9 @@ impl Pair {
         match (absent, self.stored.durable()) {
             (Some(_), Some(mandate)) => PairState::Mandated(mandate.cause),
             (Some(_), None) if may_take_over || self.is_paired => PairState::Deciding,
-            (Some(_), None) if self.is_enabled(cx) && has_statuses(cx, &peer) && is_intact(cx) => {
-                PairState::Waiting {
-                    synced_ms: cx.data.synced_ms,
-                }
-            }
+            (Some(_), None) if self.is_enabled(cx) && is_intact(cx) => PairState::Waiting {
+                synced_ms: cx.data.synced_ms,
+            },
             (None, _) if cx.pair.is_guarded => PairState::Comparing,
             (None, _) if may_take_over && is_silent => PairState::Deciding,
             _ => PairState::Ordinary,
@@ -231,11 +229,7 @@ impl Pair {
         let online = roster
             .flat_map(|it| it.members())
             .filter(|it| cx.is_online(&it.id));
-        // An older release elects the lowest id, and all boards must agree.
-        let knows_holder = |id: &Id| cx.lists_protocol(id, crate::session::VERSION_HOLDER);
-        let holder = self
-            .holder
-            .filter(|_| cx.online_peers().iter().all(knows_holder));
+        let holder = self.holder;
         let best = online.min_by_key(|it| {
             let status = self.statuses.of(cx, &it.id);
             (

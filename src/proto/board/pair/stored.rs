@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Pair;
 use crate::board::context::{Context, Notice, StorePurpose};
+use crate::migrate;
 use crate::roster::Roster;
-use crate::session::VERSION_FLOORS;
 use roundel_base::id::Id;
 use roundel_base::pair::{META_MANDATE, META_WRITTEN, MandateCause};
 use roundel_base::store::{Batch, Change, StoreId};
@@ -103,7 +103,7 @@ impl Pair {
         cx.pair.written_without = written.map(Id::from_bytes);
         self.may_be_misdated = written.is_some();
         let last = roster.and_then(|it| it.contact(&cx.me));
-        if !last.is_some_and(|it| it.lists_protocol(VERSION_FLOORS)) {
+        if !last.is_some_and(migrate::knew_mandates) {
             // An older release has ignored the mandate, and may have met the peer since.
             self.stored.save(cx, None, written.map(Id::from_bytes));
         }

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{PROBE_TIMEOUT, ProgramReplica};
-use crate::board::context::{Context, Phase, Timer};
+use super::ProgramReplica;
+use crate::board::context::{Context, Phase};
 use crate::program::pages;
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
@@ -26,49 +26,25 @@ const FANOUT: usize = 8;
 impl ProgramReplica {
     /// Handles a program message from a member.
     pub(in crate::board) fn handle(&mut self, cx: &mut Context, from: Id, body: Body) {
-        self.supporting.insert(from);
-        self.has_changed |= self.older.remove(&from);
         self.handle_body(cx, from, body);
         self.store_pending(cx);
     }
 
-    /// Handles a board's error reply, which shows that it does not support programs.
-    pub(in crate::board) fn refused_by(&mut self, cx: &mut Context, from: Id) {
-        self.supporting.remove(&from);
-        self.has_changed |= cx.is_member(&from) && self.older.insert(from);
-        self.store_pending(cx);
-    }
-
-    /// Handles a board that is unreachable or down. It may return with a different release.
-    pub(in crate::board) fn on_peer_failed(&mut self, cx: &mut Context, id: &Id) {
-        self.supporting.remove(id);
+    /// Handles a board that is unreachable or down.
+    pub(in crate::board) fn on_peer_failed(&mut self, id: &Id) {
         self.comparing.take_if(|(with, _)| with == id);
-        if !self.pending.is_empty() {
-            self.store_pending(cx);
-        }
     }
 
-    /// Compares programs with a board that has just connected or joined.
+    /// Compares programs with a board that has just connected or joined, or in a gossip round.
     pub(in crate::board) fn compare_with(&mut self, cx: &mut Context, id: &Id) {
         if !self.definitions.is_empty() && cx.is_member(id) && cx.is_linked(id) {
             self.send_body(cx, id, Body::Compare(self.definitions.digest()));
         }
     }
 
-    /// Compares programs in a gossip round, to repair missed changes.
-    pub(in crate::board) fn gossip_with(&mut self, cx: &mut Context, id: &Id) {
-        if !self.older.contains(id) {
-            self.compare_with(cx, id);
-        }
-    }
-
     /// Handles a change of the roster's members.
     pub(in crate::board) fn members_changed(&mut self, cx: &mut Context) {
-        let older = self.older.len();
-        self.older.retain(|id| cx.is_member(id));
-        self.supporting.retain(|id| cx.is_member(id));
         self.digests.retain(|id, _| cx.is_member(id));
-        self.has_changed |= self.older.len() != older;
         if self.definitions.is_empty() || cx.phase != Phase::Joined {
             return;
         }
@@ -133,9 +109,7 @@ impl ProgramReplica {
     /// Sends a local change to all online members.
     pub(super) fn broadcast_change(&mut self, cx: &mut Context, changed: &[Entry]) {
         for member in cx.online_peers() {
-            if !self.older.contains(&member) {
-                self.send_entries(cx, &member, changed.to_vec(), true);
-            }
+            self.send_entries(cx, &member, changed.to_vec(), true);
         }
         self.note_change(cx);
     }
@@ -163,7 +137,7 @@ impl ProgramReplica {
         for _ in 0..FANOUT.min(others.len()) {
             let pick = cx.rng.random_range(0..others.len());
             let other = others.swap_remove(pick);
-            self.gossip_with(cx, &other);
+            self.compare_with(cx, &other);
         }
     }
 
@@ -187,34 +161,5 @@ impl ProgramReplica {
             let after = cx.roster_storing;
             cx.send_after(to, &message, after);
         }
-    }
-
-    /// Probes the online boards that have not reported whether they support programs.
-    pub(super) fn probe_support(&mut self, cx: &mut Context) {
-        let unknown = cx.online_peers();
-        let unknown = unknown
-            .into_iter()
-            .filter(|id| !self.supporting.contains(id));
-        let unknown: Vec<Id> = unknown.collect();
-        if unknown.is_empty() {
-            return;
-        }
-        for id in &unknown {
-            self.older.remove(id);
-            self.send_body(cx, id, Body::Compare(self.definitions.digest()));
-        }
-        self.probe_deadline = Some(cx.now.time + PROBE_TIMEOUT);
-        cx.arm(cx.now.time + PROBE_TIMEOUT, Timer::Program);
-    }
-
-    /// Returns whether an online board has yet to report whether it supports programs.
-    pub(super) fn is_waiting(&mut self, cx: &Context) -> bool {
-        let is_late = self.probe_deadline.is_none_or(|until| until <= cx.now.time);
-        let has_replied = |id: &Id| self.supporting.contains(id) || self.older.contains(id);
-        let waits = !is_late && !cx.online_peers().iter().all(has_replied);
-        if !waits {
-            self.probe_deadline = None;
-        }
-        waits
     }
 }

@@ -2,7 +2,7 @@
 //! every board.
 //!
 //! ```text
-//! define ─▶ do all boards support programs? ─▶ store ─▶ applied, broadcast, answered
+//! define ─▶ store ─▶ applied, broadcast, answered
 //! a link comes up, or a gossip round ─▶ compare digests ─▶ each sends what the other lacks
 //! ```
 //!
@@ -10,9 +10,8 @@
 //! applies at once, because it is durable there. A ring that never had a program sends, writes and
 //! waits for nothing.
 //!
-//! Boards with an older release reply to program messages with an error. They are skipped, and
-//! nothing can be defined while one of them is online. A board that adopts another ring's key drops
-//! its program, so that an admitted board cannot inject code.
+//! A board that adopts another ring's key drops its program, so that an admitted board cannot
+//! inject code.
 
 mod gossip;
 mod remark;
@@ -24,21 +23,16 @@ use bytes::Bytes;
 
 use super::context::{Context, Phase, StorePurpose, Timer};
 use crate::program::Definitions;
-use crate::session::{VERSION_FLOORS, VERSION_HISTORY};
-use roundel_base::call::{CallError, CallId, HealthProblem, Rejection, Reply, Unavailability};
+use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::program::{
-    CERTIFICATE, Definition, Namespace, PUBLIC_BUCKETS, Program, SHARE_SALT, Slot,
-};
+use roundel_base::program::{Definition, Namespace, PUBLIC_BUCKETS, Program, SHARE_SALT, Slot};
 use roundel_base::remark::PREFIX as REMARKS;
 use roundel_base::store::{Batch, Change, META_PROGRAM, StoreId};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::program::Entry;
 
-/// Time that online boards have to report whether they support programs.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a failed store of the program is retried.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 
@@ -70,10 +64,8 @@ pub(super) struct ProgramReplica {
     /// The definitions in effect.
     definitions: Definitions,
     storing: Option<PendingStore>,
-    /// Changes that wait for the pending store, or for other boards to report their support.
+    /// Changes that wait for the pending store.
     pending: VecDeque<PendingChange>,
-    /// Deadline for other boards to report their support.
-    probe_deadline: Option<Time>,
     /// The stored program differs from the one in effect.
     is_dirty: bool,
     /// Time at which to retry a failed store.
@@ -82,9 +74,6 @@ pub(super) struct ProgramReplica {
     has_changed: bool,
     /// The last changes were received through a comparison, so other boards may lack them too.
     should_gossip: bool,
-    /// Boards that support programs. `older` lists those that do not.
-    supporting: BTreeSet<Id>,
-    older: BTreeSet<Id>,
     /// The digest that each member has sent last.
     digests: BTreeMap<Id, [u8; 16]>,
     /// The members at the last check. Empty while nothing is defined.
@@ -124,7 +113,6 @@ impl ProgramReplica {
             return Err(Unavailability::ProgramBusy.into());
         }
         self.pending.push_back(PendingChange::Define(call, changes));
-        self.probe_support(cx);
         self.store_pending(cx);
         Ok(())
     }
@@ -204,7 +192,7 @@ impl ProgramReplica {
 
     /// Returns the bytes of the definitions, without the settings that boards make by themselves.
     pub(super) fn owner_bytes(&self) -> usize {
-        let program = self.definitions.program(Vec::new());
+        let program = self.definitions.program();
         let own = (program.definitions()).filter(|it| !it.0.name.starts_with(RING_SETTINGS));
         own.map(|it| it.1.text.len()).sum()
     }
@@ -213,34 +201,10 @@ impl ProgramReplica {
         self.store_pending(cx);
     }
 
-    /// Returns a problem that names the online boards that ignore the program.
-    pub(super) fn problem(&self, cx: &Context) -> Option<HealthProblem> {
-        let older = self.older.iter().filter(|id| cx.is_online(id));
-        let names: Vec<String> = older.map(|id| cx.name_of(id)).collect();
-        let is_missed = !self.definitions.is_empty() && !names.is_empty();
-        is_missed.then_some(HealthProblem::ProgramPassedOver(names))
-    }
-
-    /// Returns a problem that names the members that do not present the imported certificate.
-    pub(super) fn certificate_problem(&self, cx: &Context) -> Option<HealthProblem> {
-        let (shelf, name) = (Namespace::Setting, CERTIFICATE.to_owned());
-        self.definitions.version(&Slot { shelf, name })?;
-        let others = cx.roster.as_ref()?.members().filter(|it| it.id != cx.me);
-        let older = others.filter(|it| !cx.lists_protocol(&it.id, VERSION_HISTORY));
-        let boards: Vec<String> = older.map(|it| cx.name_of(&it.id)).collect();
-        (!boards.is_empty()).then(|| HealthProblem::DefinitionsUnreadable {
-            boards,
-            definitions: vec![CERTIFICATE.to_owned()],
-        })
-    }
-
     /// Returns the program if it has changed since the last poll.
     pub(super) fn poll(&mut self) -> Option<Program> {
         let has_changed = std::mem::take(&mut self.has_changed);
-        has_changed.then(|| {
-            self.definitions
-                .program(self.older.iter().copied().collect())
-        })
+        has_changed.then(|| self.definitions.program())
     }
 }
 
@@ -250,7 +214,7 @@ impl ProgramReplica {
     fn store_pending(&mut self, cx: &mut Context) {
         let is_due = self.is_dirty && self.retry_at.is_none_or(|retry_at| retry_at <= cx.now.time);
         let collects = self.retry_at.is_none() && self.may_collect(cx);
-        let is_wanted = collects || (!self.pending.is_empty() && !self.is_waiting(cx));
+        let is_wanted = collects || !self.pending.is_empty();
         if self.storing.is_some() || !(is_due || is_wanted) {
             return;
         }
@@ -283,7 +247,7 @@ impl ProgramReplica {
         cx: &mut Context,
         next: &mut Definitions,
     ) -> (Vec<Entry>, Vec<CallId>) {
-        let refusal = self.refusal(cx);
+        let refusal = cx.check_ring().err();
         let mut new_entries = BTreeMap::new();
         let mut calls = Vec::new();
         if self.may_collect(cx) {
@@ -326,27 +290,15 @@ impl ProgramReplica {
         is_due.then(|| cx.member_ids().into_iter().min())?
     }
 
-    /// Returns whether this board is that member, and every other one has the same entries and
-    /// applies floors.
+    /// Returns whether this board is that member, and every other one has the same entries.
     fn may_collect(&self, cx: &Context) -> bool {
-        if self.collector(cx) != Some(cx.me) || !cx.my_contact().lists_protocol(VERSION_FLOORS) {
+        if self.collector(cx) != Some(cx.me) {
             return false;
         }
         let own = self.definitions.digest();
-        let is_ready =
-            |id: &Id| self.digests.get(id) == Some(&own) && cx.lists_protocol(id, VERSION_FLOORS);
+        let is_ready = |id: &Id| self.digests.get(id) == Some(&own);
         cx.member_ids()
             .iter()
             .all(|id| *id == cx.me || is_ready(id))
-    }
-
-    /// Returns the reason why nothing can be defined now, if any.
-    fn refusal(&self, cx: &Context) -> Option<CallError> {
-        if cx.phase != Phase::Joined {
-            return cx.check_ring().err();
-        }
-        let mut online = self.older.iter().filter(|id| cx.is_online(id));
-        let name = cx.name_of(online.next()?);
-        Some(Rejection::ProgramNeedsUpdate(name).into())
     }
 }

@@ -9,7 +9,7 @@ use roundel_base::remark::{REMARKS_MAX, Remark};
 
 /// Returns whether there is room for a remark, and it is neither stored nor dismissed.
 pub(super) fn is_wanted(definitions: &Definitions, slot: &Slot) -> bool {
-    let program = definitions.program(Vec::new());
+    let program = definitions.program();
     !program.entries.contains_key(slot) && Remark::all(&program).len() < REMARKS_MAX
 }
 
@@ -28,7 +28,7 @@ impl ProgramReplica {
         cx: &mut Context,
         call: CallId,
     ) -> Result<Option<Reply>, CallError> {
-        let remarks = Remark::all(&self.definitions.program(Vec::new())).into_iter();
+        let remarks = Remark::all(&self.definitions.program()).into_iter();
         let removals = remarks.map(|(slot, _)| (slot, None)).collect();
         self.define(cx, call, removals).map(|()| None)
     }

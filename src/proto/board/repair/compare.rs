@@ -91,7 +91,7 @@ struct Comparison {
 
 impl Comparison {
     fn send(&self, cx: &mut Context, operation: u64, body: SyncRequest) {
-        if !cx.has_block_messages(&self.peer) {
+        if !cx.files.is_raised {
             return cx.send(&self.peer, &Message::SyncRequest { operation, body });
         }
         let ranges = match body {
@@ -143,7 +143,7 @@ impl Repair {
         let shared = self.shared_with(cx, &view, &peer);
         let has_room = |id| !cx.data.without_room.contains(id);
         let file_blocks = match (has_room(&cx.me), has_room(&peer), purpose) {
-            _ if !cx.has_block_messages(&peer) => Blocks::Compared,
+            _ if !cx.files.is_raised => Blocks::Compared,
             (true, true, _) | (.., ComparePurpose::Leave) => Blocks::Compared,
             (true, false, ComparePurpose::Repair) => Blocks::Requested,
             _ => Blocks::Ignored,

@@ -185,7 +185,7 @@ impl Repair {
     /// Decides which boards an item is offered to.
     fn classify_item(&self, cx: &Context, pass: &mut Pass, key: Key, head: Head) -> OfferedItem {
         // A removed board cannot tell which of its removals it made while it still was a member.
-        let is_withheld = head.size.is_none() && cx.is_rejoining() && cx.imports_data();
+        let is_withheld = head.size.is_none() && cx.is_rejoining();
         if is_withheld || !cx.may_offer(&head.version) {
             return OfferedItem::new(key, head);
         }

@@ -15,8 +15,8 @@ use self::sweep::Sweep;
 use super::context::{Context, Notice, Phase, StorePurpose, Timer};
 use crate::ring::Pointers;
 use crate::schedule::{Output, Ring, Scheduler};
-use crate::session::VERSION_ENCRYPTED;
-use roundel_base::call::{Call, CallError, CallId, HealthProblem, Reply};
+use roundel_base::call::{Call, CallError, CallId, Reply};
+use roundel_base::health::{Problem, Script};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::program::Program;
@@ -61,16 +61,18 @@ const FAILURES_REPORTED: u32 = 3;
 
 impl Scheduling {
     /// Returns the problems of rules that fail repeatedly or whose queue has overflowed.
-    pub(super) fn problems(&self, now: Now) -> impl Iterator<Item = HealthProblem> {
+    pub(super) fn problems(&self, now: Now) -> impl Iterator<Item = Problem> {
         let views = self.machine.views(now).into_iter();
         let failing = views.filter(|view| view.failures >= FAILURES_REPORTED);
-        let failing = failing.map(|view| HealthProblem::ScriptFails {
+        let failing = failing.map(|view| Script::Fails {
             name: view.name,
             failures: view.failures,
             wait: Duration::from_millis(view.waits_ms.unwrap_or_default()),
         });
         let overflowed = self.machine.overflowed(now);
-        failing.chain(overflowed.map(|name| HealthProblem::TriggerOverflowed(name.to_owned())))
+        failing
+            .chain(overflowed.map(|name| Script::DropsChanges(name.to_owned())))
+            .map(Problem::from)
     }
 
     pub(super) fn new(me: Id, now: Time) -> Self {
@@ -90,10 +92,7 @@ impl Scheduling {
 
     /// Passes a changed program to the scheduler and the sweep.
     pub(super) fn program_changed(&mut self, cx: &mut Context, program: &Arc<Program>) {
-        let before = std::mem::replace(&mut self.program, program.clone());
-        if before.older != program.older {
-            self.membership = None;
-        }
+        self.program = program.clone();
         self.update_boards(cx);
         self.machine
             .handle_program(cx.certain_now(), program, &mut ReplicaLookup(cx));
@@ -276,16 +275,11 @@ impl Scheduling {
         });
         let mut boards = BTreeMap::new();
         if cx.phase == Phase::Joined && !cx.is_partial() {
-            let others = cx.online_peers();
-            let others = others
-                .into_iter()
-                .filter(|id| !self.program.older.contains(id));
+            let others = cx.online_peers().into_iter();
             boards.extend(others.map(|id| (id, boot_of(cx, &id))));
             boards.insert(cx.me, cx.settings.boot);
         }
         let has_majority = boards.len() * 2 > cx.member_ids().len();
-        let outdated = boards.keys().filter(|id| is_outdated(cx, id));
-        self.machine.handle_outdated(outdated.copied().collect());
         self.machine.handle_boards(
             cx.certain_now(),
             boards,
@@ -299,11 +293,6 @@ impl Scheduling {
 fn boot_of(cx: &Context, id: &Id) -> u64 {
     let contact = cx.roster_contact(id);
     contact.map_or(0, |contact| contact.boot)
-}
-
-fn is_outdated(cx: &Context, id: &Id) -> bool {
-    let contact = cx.roster_contact(id);
-    *id != cx.me && !contact.is_some_and(|it| it.lists_protocol(VERSION_ENCRYPTED))
 }
 
 fn send(cx: &mut Context, to: &Id, message: Wire) {

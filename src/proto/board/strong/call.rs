@@ -12,7 +12,6 @@ use roundel_wire::peer::strong::ClientOp;
 use super::Strong;
 use super::client::{self, ReplyKind, Submission};
 use crate::board::context::{Context, Notice};
-use crate::session::VERSION_RAISED;
 
 /// How long a scan waits for a page of strong keys.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -56,18 +55,10 @@ impl Strong {
                 let reply = self.state_reply(cx, stats.unwrap_or_default());
                 cx.out.answer(id, Ok(reply));
             }
-            StrongCall::Etcd(call) => match call.check() {
-                Ok(()) => {
-                    self.check_etcd_support(cx)?;
-                    let submission = Submission::for_strong_call(cx, id, StrongCall::Etcd(call))?;
-                    self.submit(cx, submission)?;
-                    self.process(cx);
-                }
-                Err(error) => {
-                    let reply = client::etcd_reply(cx, Revision::default(), Err(error));
-                    cx.out.answer(id, reply);
-                }
-            },
+            StrongCall::Etcd(call) if let Err(error) = call.check() => {
+                let reply = client::etcd_reply(cx, Revision::default(), Err(error));
+                cx.out.answer(id, reply);
+            }
             call => {
                 let submission = Submission::for_strong_call(cx, id, call)?;
                 self.submit(cx, submission)?;
@@ -75,14 +66,6 @@ impl Strong {
             }
         }
         Ok(())
-    }
-
-    /// Returns whether keys below `strong/` are ordinary keys in this ring. They are if a board
-    /// runs a release without strong keys, and in mode `partial`, where no board knows all others.
-    pub(in crate::board) fn keys_are_ordinary(&self, cx: &Context) -> bool {
-        let has_legacy_boards =
-            self.bootstrap.has_legacy_boards(cx.now.time) && !self.storage.meta.is_founded;
-        cx.is_partial() || has_legacy_boards || !cx.supports_strong_keys()
     }
 
     /// Returns whether a page of a scan has to include strong keys. This board's own scans for
@@ -110,23 +93,11 @@ impl Strong {
         self.process(cx);
     }
 
-    /// Refuses a call of etcd's API that would reach a board whose release cannot decode it.
-    fn check_etcd_support(&self, cx: &Context) -> Result<(), CallError> {
-        if cx.files.is_raised {
-            return Ok(());
-        }
-        let mut boards = cx.online_peers().into_iter();
-        match boards.find(|id| !cx.lists_protocol(id, VERSION_RAISED)) {
-            Some(id) => Err(Unavailability::RaiseNeedsUpdate(cx.name_of(&id)).into()),
-            None => Ok(()),
-        }
-    }
-
     /// Refuses a call while the keys of this board's former ring are on their way into the new one.
     /// They would seem to be missing, and a write on that condition would replace them.
     fn check_merged(&self, cx: &Context) -> Result<(), CallError> {
         let is_merging = self.retirement.has_keys() && self.retirement.blocked_keys().is_none();
-        match is_merging && !self.keys_are_ordinary(cx) {
+        match is_merging && !cx.is_partial() {
             true => Err(Unavailability::Busy.into()),
             false => Ok(()),
         }

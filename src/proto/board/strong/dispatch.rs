@@ -2,7 +2,6 @@
 
 use roundel_base::id::Id;
 use roundel_base::store::StoreId;
-use roundel_base::strong::request::Answer;
 use roundel_base::strong::request::Revision;
 use roundel_base::strong::{self as base, Ballot, LogPosition};
 use roundel_wire::peer::Message;
@@ -14,7 +13,6 @@ use super::Strong;
 use super::request::{PendingRequest, RequestId};
 use super::storage::Voter;
 use crate::board::context::Context;
-use crate::session::VERSION_RAISED;
 
 /// Receiving.
 impl Strong {
@@ -25,36 +23,12 @@ impl Strong {
         from: Id,
         message: Envelope,
     ) {
-        if !cx.supports_strong_keys() {
-            let (kind, text) = (
-                Message::STRONG,
-                "this board does not support strong keys".into(),
-            );
-            return cx.send(&from, &Message::Error { kind, text });
-        }
         let is_from_ring = cx.ring_id() == Some(message.ring) && cx.is_member(&from);
         if is_from_ring && !self.needs_update && !cx.is_partial() {
             self.follow_ring(cx);
             self.dispatch(cx, from, message.epoch, message.body);
             self.process(cx);
         }
-    }
-
-    /// Handles the error with which a release without strong keys answers any such message.
-    pub(in crate::board) fn handle_unsupported(&mut self, cx: &mut Context, from: Id) {
-        if self.bootstrap.record_legacy_board(from) {
-            self.finish_discovery(cx);
-        }
-        self.handle_log_report(cx, from, None);
-        // A starting voter need not wait for that board to answer its check-in.
-        if let Some(voter) = self.voter.as_ref().filter(|it| it.group.is_checking_in()) {
-            let reply = empty_check_in_reply(voter.group.voter());
-            self.dispatch(cx, from, self.storage.meta.epoch, reply);
-        }
-        if self.leader.as_ref().is_some_and(|it| !it.is_legacy(&from)) {
-            self.schedule_reconfigure(cx);
-        }
-        self.process(cx);
     }
 
     pub(super) fn dispatch(&mut self, cx: &mut Context, from: Id, epoch: u16, body: Body) {
@@ -80,7 +54,7 @@ impl Strong {
             Body::Found => self.discover_voters(cx),
             Body::Recover => self.query_logs(cx),
             Body::Inquire(number) => self.report_log(cx, from, number),
-            Body::Account(report) => self.handle_log_report(cx, from, Some((epoch, *report))),
+            Body::Account(report) => self.handle_log_report(cx, from, (epoch, *report)),
             Body::Usage(usage) => self.bootstrap.set_usage(usage),
             Body::Pauses => self.handle_peer_stopping(cx, from),
             Body::Lead => {
@@ -214,8 +188,6 @@ impl Strong {
     ) {
         if to == cx.me {
             self.loopback.push_back(body);
-        } else if needs_protocol_4(&body) && !cx.lists_protocol(&to, VERSION_RAISED) {
-            // The board was rolled back during the call, and would close the link.
         } else if let Some(ring) = cx.ring_id() {
             let epoch = self.storage.meta.epoch;
             cx.send_after(&to, &Message::Strong(Envelope { ring, epoch, body }), after);
@@ -226,7 +198,6 @@ impl Strong {
         self.send(cx, to, Body::Voters(self.known_voters()));
     }
 
-    /// Sends a reply in a form that the receiver's release can decode.
     pub(super) fn send_reply(
         &mut self,
         cx: &mut Context,
@@ -234,15 +205,6 @@ impl Strong {
         id: RequestId,
         reply: ClientReply,
     ) {
-        let reply = match reply {
-            ClientReply::NoRoom(_) if !cx.lists_current_protocol(&to) => ClientReply::Done {
-                answer: Answer::Full,
-                copies: 0,
-            },
-            // The board was rolled back after it forwarded the request. The client will retry.
-            ClientReply::Turn if !cx.lists_current_protocol(&to) => return,
-            reply => reply,
-        };
         let body = Body::Told {
             board: id.board,
             number: id.number,
@@ -257,17 +219,6 @@ impl Strong {
             leader.cancel_ack(id, to);
         }
         self.send_reply(cx, to, id, reply);
-    }
-}
-
-/// Returns whether a message belongs to a read of etcd's API. Those also occur before the raise.
-fn needs_protocol_4(body: &Body) -> bool {
-    match body {
-        Body::Ask(request) => matches!(request.wish, ClientOp::Etcd(_) | ClientOp::Chunk { .. }),
-        Body::Told { told, .. } => {
-            matches!(**told, ClientReply::Etcd(..) | ClientReply::Chunk { .. })
-        }
-        _ => false,
     }
 }
 

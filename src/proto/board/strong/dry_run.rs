@@ -195,30 +195,6 @@ impl DryRun {
     }
 }
 
-// Names of an earlier release.
-#[doc(hidden)]
-impl DryRun {
-    pub fn lacks(&self, call: &Call) -> BTreeSet<Key> {
-        self.missing_keys(call)
-    }
-
-    pub fn learn(&mut self, key: Key, found: Option<(Value, Version)>) {
-        self.load_key(key, found);
-    }
-
-    pub fn widen(&self, page: &PageRequest) -> PageRequest {
-        self.widen_page(page)
-    }
-
-    pub fn amend(&self, page: &PageRequest, items: &mut Vec<Item>, next: &mut Option<Key>) {
-        self.overlay_page(page, items, next);
-    }
-
-    pub fn amend_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, LeaseInfo>) {
-        self.overlay_leases(items, leased);
-    }
-}
-
 fn is_simulated(revision: Revision) -> bool {
     revision > Revision::new(DRY_RUN_EPOCH, 0)
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use roundel_base::id::Id;
 use roundel_base::time::Time;
-use roundel_wire::peer::strong::{Body, ClientOp, ClientRequest};
+use roundel_wire::peer::strong::{Body, ClientRequest};
 
 use super::request::{PendingRequest, RequestId};
 use crate::board::context::Context;
@@ -96,13 +96,6 @@ impl Forwarder {
             // that is in a loop. Campaigning here would never end, because each of two boards
             // would hold a request that came from the other.
             Some(to) if to == pending.from || pending.request.hops >= HOPS_MAX => return None,
-            // The client retries with an operation that a leader of the older release knows.
-            Some(to)
-                if matches!(pending.request.wish, ClientOp::Queue { .. })
-                    && !cx.lists_current_protocol(&to) =>
-            {
-                return None;
-            }
             Some(to) => {
                 let request = ClientRequest {
                     hops: pending.request.hops + 1,

@@ -146,7 +146,7 @@ impl Strong {
                 // Voters have the keys, and compute the usage themselves.
                 let voters = self.known_voters().boards;
                 for id in boards {
-                    if !voters.contains(&id) && cx.lists_current_protocol(&id) {
+                    if !voters.contains(&id) {
                         self.send(cx, id, Body::Usage(usage));
                     }
                 }

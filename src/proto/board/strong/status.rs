@@ -1,9 +1,10 @@
 //! The status of the strong keys as users see it: the voters, problems, and why a call timed out.
 
 use roundel_base::call::{
-    CallError, HealthProblem, QuorumTimeout, QuorumTimeoutCause, Reply, StrongReply, StrongView,
-    Unavailability, VotersView, WriteOutcome,
+    CallError, QuorumTimeout, QuorumTimeoutCause, Reply, StrongReply, StrongView, Unavailability,
+    VotersView, WriteOutcome,
 };
+use roundel_base::health::{self, Problem};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::strong::capacity::Limit;
@@ -15,7 +16,7 @@ use crate::consensus::Log;
 use crate::consensus::state::State;
 use crate::roster::absence::majority;
 
-/// The maximum number of keys that are named in [`HealthProblem::StrongKeysOrdinary`].
+/// The maximum number of keys that are named in [`health::Strong::NotConverted`].
 const NAMED_KEYS_MAX: usize = 3;
 
 impl Strong {
@@ -62,34 +63,27 @@ impl Strong {
     }
 
     /// Returns the problems of the strong keys, for the board's status.
-    pub(in crate::board) fn problems(&self, cx: &Context) -> impl Iterator<Item = HealthProblem> {
-        let offline = self.voters_view(cx).trouble(|id| cx.name_of(id));
-        let blocked = self
-            .retirement
-            .blocked_keys()
-            .map(HealthProblem::StrongKeysWait);
+    pub(in crate::board) fn problems(&self, cx: &Context) -> impl Iterator<Item = Problem> {
+        let offline = self.voters_view(cx).problem(|id| cx.named(id));
+        let blocked = self.retirement.blocked_keys().map(health::Strong::Waiting);
         let ordinary = self.voter.as_ref().and_then(|voter| {
             let keys = voter.state.ordinary();
             let count = keys.len();
             let names = keys.take(NAMED_KEYS_MAX).map(Key::to_string).collect();
-            (count > 0).then_some(HealthProblem::StrongKeysOrdinary { names, count })
+            (count > 0).then_some(health::Strong::NotConverted(names, count))
         });
-        let legacy = names_of(cx, &legacy_boards(cx));
-        let has_legacy = self.storage.meta.is_founded && !legacy.is_empty();
-        let legacy = has_legacy.then_some(HealthProblem::StrongKeysPassedOver(legacy));
         let voter = self.voter.as_ref().filter(|_| self.has_vote(cx));
         let usage = voter.map_or(self.bootstrap.usage(), |voter| voter.state.usage());
         let near_limits = Limit::ALL.into_iter().filter_map(move |limit| {
             let percent = usage.warning(limit)?;
-            Some(HealthProblem::StrongKeysNearLimit { limit, percent })
+            Some(health::Strong::NearLimit(limit, percent))
         });
-        offline
+        let others = blocked
             .into_iter()
-            .chain(blocked)
             .chain(ordinary)
-            .chain(legacy)
             .chain(self.strays.problem(cx.now.time))
-            .chain(near_limits)
+            .chain(near_limits);
+        offline.into_iter().chain(others.map(Problem::from))
     }
 
     /// Returns the reply to a call for the state of the strong keys.
@@ -141,7 +135,6 @@ pub(super) fn timeout_error(
         needed,
         offline_names: names_of(cx, &absent),
         offline: absent,
-        outdated_names: names_of(cx, &legacy_boards(cx)),
     };
     CallError::NotServed {
         reason: match cause {
@@ -154,13 +147,6 @@ pub(super) fn timeout_error(
         },
         outcome,
     }
-}
-
-/// Returns the online boards that run a release without strong keys.
-fn legacy_boards(cx: &Context) -> Vec<Id> {
-    let mut boards = cx.online_peers();
-    boards.retain(|id| cx.lacks_strong_keys(id));
-    boards
 }
 
 fn names_of(cx: &Context, ids: &[Id]) -> Vec<String> {

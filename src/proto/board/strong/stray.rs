@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use roundel_base::call::{CallError, CallId, Event, HealthProblem, Reply};
+use roundel_base::call::{CallError, CallId, Event, Reply};
+use roundel_base::health::{self};
 use roundel_base::item::{Item, Key};
 use roundel_base::member::ClusterId;
 use roundel_base::store::{Batch, Change, META_RECONCILED};
@@ -41,7 +42,7 @@ const START_DELAY: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Puts that were not adopted are listed among the board's problems for this long.
 const REPORT_TIME: Duration = Duration::from_secs(24 * 3_600);
-/// The maximum number of keys that are named in [`HealthProblem::StrongPutsNotAdopted`].
+/// The maximum number of keys that are named in [`health::Strong::NotAdopted`].
 const NAMED_KEYS_MAX: usize = 8;
 /// The maximum number of rejected keys that are remembered, and for which an event is raised.
 const REJECTED_MAX: usize = 1_000;
@@ -114,17 +115,14 @@ impl StrayPuts {
         self.stage = Stage::Due(now + RETRY_DELAY);
     }
 
-    pub(super) fn problem(&self, now: Time) -> Option<HealthProblem> {
+    pub(super) fn problem(&self, now: Time) -> Option<health::Strong> {
         (now < self.report_until).then(|| {
             let names = self
                 .rejected
                 .iter()
                 .take(NAMED_KEYS_MAX)
                 .map(Key::to_string);
-            HealthProblem::StrongPutsNotAdopted {
-                names: names.collect(),
-                count: self.rejected.len(),
-            }
+            health::Strong::NotAdopted(names.collect(), self.rejected.len())
         })
     }
 

@@ -469,16 +469,3 @@ impl State {
         assert_eq!(granted.count(), self.grants.len(), "each grant has its id");
     }
 }
-
-impl State {
-    roundel_base::renamed! {
-        tenure => lease_info(&Self, key: &Key) -> Option<LeaseInfo>;
-        is_past => is_earlier_boot(&Self, board: Id, start: u64) -> bool;
-        pass => skip_entry(&mut Self, revision: Revision);
-        act => execute(&mut Self, request: Request) -> Answer;
-        free_items => unleased_items(&Self) -> impl Iterator<Item = (&Key, &Value, Revision)>;
-    }
-}
-
-#[doc(hidden)]
-pub use self::LeaseAge as Term;

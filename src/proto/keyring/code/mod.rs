@@ -366,9 +366,5 @@ fn random_bytes(rng: &mut Rng) -> Zeroizing<[u8; RANDOM_BYTES]> {
     Zeroizing::new(rng.random())
 }
 
-impl Codes {
-    roundel_base::renamed! { leave_off => cancel_entered(&mut Self); }
-}
-
 #[cfg(test)]
 mod tests;

@@ -184,7 +184,7 @@ impl<R: Ring> Objects<R> {
     /// Raises the ring to format 4, and checks that every member can receive a change of settings.
     ///
     /// # Errors
-    /// If a board is offline, runs an older release or is testing an update.
+    /// If a board is offline or is testing an update.
     pub async fn raise_for_history(&self) -> Result<(), ObjectError> {
         self.history_call(HistoryCall::Raise).await.map(drop)
     }
@@ -193,7 +193,7 @@ impl<R: Ring> Objects<R> {
     /// the ring to format 4 first.
     ///
     /// # Errors
-    /// If a board is offline, runs an older release or is testing an update.
+    /// If a board is offline or is testing an update.
     pub async fn set_history(
         &self,
         bucket: Option<&BucketName>,

@@ -476,10 +476,3 @@ impl Partial {
         }
     }
 }
-
-impl Partial {
-    roundel_base::renamed! { heard_of => handle_hint(&mut Self, id: Id); }
-}
-
-#[doc(hidden)]
-pub use self::QueryId as AskId;

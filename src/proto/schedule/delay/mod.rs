@@ -223,7 +223,7 @@ impl Scheduler {
 impl Scheduler {
     /// Sends a state to all other boards, and returns them.
     fn broadcast_delay(&mut self, number: Option<u64>, state: &DelayState) -> BTreeSet<Id> {
-        let others = self.up_to_date_peers();
+        let others = self.peers();
         for id in &others {
             let states = vec![state.clone()];
             self.send(*id, wire::ScheduleMessage::Delays { number, states });
@@ -240,7 +240,7 @@ impl Scheduler {
 
     /// Sends all states to the boards that have come online or restarted since `before`.
     pub(super) fn sync_delays(&mut self, now: Now, before: &BTreeMap<Id, u64>) {
-        for id in self.up_to_date_peers() {
+        for id in self.peers() {
             if before.get(&id) != self.boards.get(&id) {
                 let entries = self.delays.entries.iter();
                 let states = entries.map(|(name, it)| it.state(now.time, name)).collect();

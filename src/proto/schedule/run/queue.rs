@@ -133,7 +133,7 @@ impl Scheduler {
             return;
         }
         rule.overflowed = Some(now.time);
-        for id in self.up_to_date_peers() {
+        for id in self.peers() {
             self.send(id, wire::ScheduleMessage::Overflowed(run_key.name.clone()));
         }
     }

@@ -180,7 +180,7 @@ impl Scheduler {
         };
         // This board passed the run on and would have been notified had it started, so it is passed
         // on again.
-        if request.excluded.contains(&self.me) && !self.outdated.contains(&board) {
+        if request.excluded.contains(&self.me) {
             request.excluded.push(board);
             request.is_assigned = true;
             run.next.get_or_insert(request);

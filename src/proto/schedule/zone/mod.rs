@@ -4,7 +4,6 @@
 //! RFC 9636 section 3.3.1 (`CET-1CEST,M3.5.0,M10.5.0/3`). A name stands for the rule that the zone
 //! follows from now on, so its past and any changes that no rule can express are not known.
 
-#[doc(hidden)]
 pub mod moment;
 
 use tz::TimeZone;
@@ -67,7 +66,6 @@ pub fn next_firing(time: TimeOfDay<'_>, after: u64) -> Option<u64> {
 }
 
 /// Returns the time that a zone's clocks show, as if it were UTC.
-#[doc(hidden)]
 pub fn to_local(zone: &str, time: WallTime) -> Option<WallTime> {
     let seconds = offset(&parse_zone(zone)?, i64::try_from(time.0 / 1_000).ok()?)?;
     time.0.checked_add_signed(seconds * 1_000).map(WallTime)

@@ -114,7 +114,7 @@
     count(key, by, options) {
       // JSON turns NaN and Infinity into null, which would count as 1.
       if (by !== undefined && !isInteger(by)) refuse('ring.count expects a whole number to add');
-      return result('_add_count', { ...options, key, by }).value;
+      return result('add_count', { ...options, key, by }).value;
     },
 
     /**
@@ -125,7 +125,7 @@
      * @returns {string[]} the new set, sorted
      */
     add(key, elements, options) {
-      return changeList('_add_elements', key, 'elements', elements, options);
+      return changeList('add_elements', key, 'elements', elements, options);
     },
 
     /**
@@ -136,7 +136,7 @@
      * @returns {string[]} the new set, sorted
      */
     discard(key, elements, options) {
-      return changeList('_remove_elements', key, 'elements', elements, options);
+      return changeList('remove_elements', key, 'elements', elements, options);
     },
 
     /**
@@ -148,7 +148,7 @@
      */
     fields(key, fields, options) {
       if (!isOptions(fields)) refuse('ring.fields expects a key and an object, like {on: true}');
-      return result('_set_fields', { ...options, key, fields }).value;
+      return result('set_fields', { ...options, key, fields }).value;
     },
 
     /**
@@ -159,7 +159,7 @@
      * @returns {Object<string, *>} the new map
      */
     removeFields(key, names, options) {
-      return changeList('_remove_fields', key, 'fields', names, options);
+      return changeList('remove_fields', key, 'fields', names, options);
     },
 
     /** A page of the ring's items, in key order: {items: [{key, value, version}], next}. */
@@ -198,7 +198,7 @@
       if (typeof method !== 'string') {
         throw new Failure("ring.delay(name, ms, method, params) expects a method name as a string");
       }
-      result('_set_delay', { name, duration, method, params });
+      result('set_delay', { name, duration, method, params });
     },
 
     /**
@@ -206,7 +206,7 @@
      * @param {string} name
      * @returns {boolean} whether it was pending
      */
-    cancel: (name) => result('_remove_delay', { name }).removed,
+    cancel: (name) => result('remove_delay', { name }).removed,
 
     /** The boards of the cluster. */
     boards: () => result('get_cluster_state').cluster.nodes,

@@ -12,9 +12,9 @@ use roundel_proto::schedule::zone;
 
 use super::Histories;
 use crate::health::Report;
-use crate::health::problem::{Backup, Change, Trash};
 use crate::program::ring_zone;
 use crate::race;
+use roundel_base::health::{Backup, Change, Trash};
 
 /// `status` reads the histories again if they are this old, and waits at most that long for them.
 const AGE_MAX: Duration = Duration::from_secs(5);

@@ -13,8 +13,8 @@ use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::History;
 
 use super::Histories;
-use crate::health::problem::{LargeTrash, Room, TRASH_KEY, TrashEffect};
 use crate::health::{Report, is_room_low, stored_bytes};
+use roundel_base::health::{LargeTrash, Room, TRASH_KEY, TrashEffect};
 
 /// The part of the ring's data below which a trash is never oversized, and by which that data
 /// changes before a trash is counted again.

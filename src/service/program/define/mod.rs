@@ -18,12 +18,11 @@ use roundel_base::program::{Kind, Namespace, Schedule, Slot, When};
 use roundel_wire::jsonrpc::{Code, Dest};
 
 use super::catalog::{Alias, Device, RingZone, Route, Rule, Script, ZONE};
-use super::replaceable::is_replaceable;
 use super::schedule;
 use crate::Failure;
 use crate::journal::EVENTS;
+use crate::method::Args;
 pub use crate::method::flag;
-use crate::method::{Args, Table};
 
 /// The maximum length of a name, in characters.
 const NAME_CHARS_MAX: usize = 64;
@@ -91,12 +90,12 @@ pub(super) fn function(name: &str) -> String {
 ///
 /// # Errors
 /// A failure that names the mistake and the remedy.
-pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Draft, Failure> {
+pub(super) fn read(kind: Kind, args: &Args<'_>) -> Result<Draft, Failure> {
     match kind {
-        Kind::Method => method(args, table),
+        Kind::Method => method(args),
         Kind::Timer | Kind::Trigger => rule(kind, args),
         Kind::Route => route(args),
-        Kind::Alias => alias(args, table),
+        Kind::Alias => alias(args),
         Kind::Device => device(args),
         Kind::Zone => ring_zone(args),
         Kind::Token
@@ -205,19 +204,8 @@ pub(super) fn timeout(args: &Args<'_>) -> Result<u64, Failure> {
         .unwrap_or(TIMEOUT_MS_DEFAULT) as u64)
 }
 
-fn check_name_available(name: &str, table: &Table) -> Result<(), Failure> {
-    match table.find(name) {
-        Some(method) if !is_replaceable(method.name) => Err(Failure::params(format!(
-            "'{name}' is a built-in method that the web page and command line rely on; choose \
-             another name"
-        ))),
-        _ => Ok(()),
-    }
-}
-
-fn method(args: &Args<'_>, table: &Table) -> Result<Draft, Failure> {
+fn method(args: &Args<'_>) -> Result<Draft, Failure> {
     let name = name(args)?;
-    check_name_available(&name, table)?;
     let code = code(args)?;
     let script = Script {
         timeout: timeout(args)?,
@@ -442,9 +430,8 @@ fn route(args: &Args<'_>) -> Result<Draft, Failure> {
     draft(Kind::Route, &name, &route, None, check)
 }
 
-fn alias(args: &Args<'_>, table: &Table) -> Result<Draft, Failure> {
+fn alias(args: &Args<'_>) -> Result<Draft, Failure> {
     let name = name(args)?;
-    check_name_available(&name, table)?;
     let method = owned(args, "method")?.filter(|method| !method.is_empty());
     let method = method.ok_or_else(|| Failure::params("parameter 'method' must name a method"))?;
     if method == *name {

@@ -1,6 +1,7 @@
 //! Tests of which definitions are accepted and which are refused.
 
 use super::*;
+use crate::method::Table;
 use roundel_wire::jsonrpc::Json;
 
 fn define(kind: Kind, params: &str) -> Result<Draft, Failure> {
@@ -15,7 +16,7 @@ fn define(kind: Kind, params: &str) -> Result<Draft, Failure> {
         _ => "set_program",
     };
     let args = Args::of(table.find(setter).unwrap(), Json::parse(params).unwrap())?;
-    read(kind, &args, &table)
+    read(kind, &args)
 }
 
 #[test]
@@ -56,16 +57,6 @@ fn a_zone_that_would_never_fire_is_refused() {
         assert!(failure.reason().contains("IANA name"), "{zone}");
     }
     assert!(define(Kind::Timer, &timer("EST5EDT,M3.2.0,M11.1.0")).is_ok());
-}
-
-#[test]
-fn methods_that_the_page_relies_on_cannot_be_replaced() {
-    let code = r#""code":"function get_node_state() {}""#;
-    let failure = define(
-        Kind::Method,
-        &format!(r#"{{"name":"get_node_state",{code}}}"#),
-    );
-    assert_eq!(failure.unwrap_err().code, Code::InvalidParams.number());
 }
 
 #[test]

@@ -49,14 +49,12 @@ pub trait DeviceClient: Send + Sync {
     }
 
     /// Sends a notification. The error names the cause and the next step.
-    #[doc(hidden)]
     fn post(&self, _post: Post) -> BoxFuture<'static, Result<Response, String>> {
         Box::pin(async { Err("this board cannot send requests".to_owned()) })
     }
 }
 
 /// The request of a notification.
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct Post {
     pub url: Url,
@@ -67,7 +65,6 @@ pub struct Post {
 }
 
 /// The response to a [`Post`].
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Response {
     pub status: u16,
@@ -206,7 +203,3 @@ impl Service {
         }))
     }
 }
-
-// Released names, kept for programs that use them.
-#[doc(hidden)]
-pub use self::{DeviceCall as Order, DeviceClient as Speaker};

@@ -13,8 +13,8 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 
+use crate::health::Evented;
 use crate::method::Table;
-use roundel_base::call::Overview;
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_wire::description::{self, Description, Icon};
@@ -86,7 +86,7 @@ pub struct Variable {
     /// The minimum and maximum of a numeric value.
     pub range: Option<(u32, u32)>,
     /// Computes the value of an evented variable; `None` if it is not evented.
-    pub event: Option<fn(&Overview) -> String>,
+    pub event: Option<fn(&Evented) -> String>,
 }
 
 /// An in argument, which maps to a parameter of the method.
@@ -266,10 +266,10 @@ pub fn topics() -> Vec<Vec<&'static str>> {
 }
 
 /// Returns the values of the variables that [`topics`] names, in the same order.
-pub fn values(overview: &Overview) -> Vec<Vec<String>> {
+pub fn values(state: &Evented) -> Vec<Vec<String>> {
     let values = |service: &'static Service| {
         let events = service.evented().filter_map(|variable| variable.event);
-        events.map(|event| event(overview)).collect()
+        events.map(|event| event(state)).collect()
     };
     SERVICES.iter().map(values).collect()
 }

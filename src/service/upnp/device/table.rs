@@ -12,6 +12,7 @@ use roundel_base::member::Standing;
 
 use super::{Action, In, Kind, Out, Owner, Service, Source, Variable};
 use crate::health;
+use crate::health::Evented;
 
 const STATES: &[&str] = &["unknown", "stop", "activating", "active", "terminating"];
 
@@ -27,7 +28,7 @@ const fn argument(name: &'static str, kind: Kind) -> Variable {
 }
 
 /// Defines an evented state variable.
-const fn evented(name: &'static str, kind: Kind, event: fn(&Overview) -> String) -> Variable {
+const fn evented(name: &'static str, kind: Kind, event: fn(&Evented) -> String) -> Variable {
     Variable {
         event: Some(event),
         ..argument(name, kind)
@@ -77,15 +78,15 @@ const RING: Service = Service {
     path: "ring",
     variables: &[
         one_of(
-            evented("State", Kind::Text, |overview| {
+            evented("State", Kind::Text, |Evented { overview, .. }| {
                 overview.state.as_str().to_owned()
             }),
             STATES,
         ),
-        evented("Predecessor", Kind::Text, |overview| {
+        evented("Predecessor", Kind::Text, |Evented { overview, .. }| {
             overview.predecessor.to_string()
         }),
-        evented("Successor", Kind::Text, |overview| {
+        evented("Successor", Kind::Text, |Evented { overview, .. }| {
             let first = overview.successors.first();
             first.unwrap_or(&overview.id).to_string()
         }),
@@ -185,7 +186,7 @@ const BUCKET: Service = Service {
     version: 1,
     path: "bucket",
     variables: &[
-        evented("ItemCount", Kind::Count, |overview| {
+        evented("ItemCount", Kind::Count, |Evented { overview, .. }| {
             count(overview.health.items)
         }),
         ID,
@@ -287,11 +288,11 @@ const BUCKET: Service = Service {
                 output("Degraded", FLAG.name, "degraded"),
             ],
         },
-        mutation("AddCount", "_add_count", TAKES_BY),
-        mutation("AddElements", "_add_elements", TAKES_ELEMENTS),
-        mutation("RemoveElements", "_remove_elements", TAKES_ELEMENTS),
-        mutation("SetFields", "_set_fields", TAKES_FIELDS),
-        mutation("RemoveFields", "_remove_fields", TAKES_FIELDS),
+        mutation("AddCount", "add_count", TAKES_BY),
+        mutation("AddElements", "add_elements", TAKES_ELEMENTS),
+        mutation("RemoveElements", "remove_elements", TAKES_ELEMENTS),
+        mutation("SetFields", "set_fields", TAKES_FIELDS),
+        mutation("RemoveFields", "remove_fields", TAKES_FIELDS),
     ],
 };
 
@@ -333,20 +334,20 @@ const CLUSTER: Service = Service {
     version: 1,
     path: "cluster",
     variables: &[
-        evented("MemberCount", Kind::Count, |overview| {
-            count(overview.members.len() as u64)
-        }),
-        evented("Layout", Kind::Text, layout),
+        evented(
+            "MemberCount",
+            Kind::Count,
+            |Evented { overview, .. }| count(overview.members.len() as u64),
+        ),
+        evented("Layout", Kind::Text, |it| layout(&it.overview)),
         one_of(
-            evented("Verdict", Kind::Text, |it| health::verdict(it).to_owned()),
+            evented("Verdict", Kind::Text, |it| it.verdict.to_owned()),
             &health::VERDICTS,
         ),
         evented("Problems", Kind::Json, |it| {
-            serde_json::json!(health::problems(it)).to_string()
+            serde_json::json!(it.problems).to_string()
         }),
-        evented("RoomMiB", Kind::Count, |it| {
-            health::room_mib(it).to_string()
-        }),
+        evented("RoomMiB", Kind::Count, |it| it.room_mib.to_string()),
         ID,
         NAME,
         COUNT,
@@ -386,7 +387,7 @@ const CLUSTER: Service = Service {
         },
         Action {
             name: "GetHealth",
-            method: "_get_health",
+            method: "get_health",
             doc: None,
             takes: &[],
             gives: &[
@@ -415,10 +416,10 @@ const ROUND: Service = Service {
     path: "round",
     variables: &[
         // A board's address can change with its DHCP lease.
-        evented("Address", Kind::Text, |overview| {
+        evented("Address", Kind::Text, |Evented { overview, .. }| {
             overview.endpoint.ip().to_string()
         }),
-        evented("Port", Kind::Port, |overview| {
+        evented("Port", Kind::Port, |Evented { overview, .. }| {
             overview.endpoint.port().to_string()
         }),
         argument("Name", Kind::Text),

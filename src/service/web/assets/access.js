@@ -38,12 +38,12 @@ export function start() {
   byId('token-new').onclick = () => newToken();
   byId('s3-new').onclick = () => newS3Key('');
   byId('share-end').onclick = () => ask('End all share links?', ['Every link that exists now stops working. You can make new ones.'],
-    'End all', () => call('_end_shares', {}));
+    'End all', () => call('end_shares', {}));
   byId('authority-get').onclick = () => authority.show(host()).catch((error) => report('access-fault', error.message));
   byId('hook-new').onclick = () => newHook();
   byId('key-download').onclick = () => ask('Download the cluster key?', [
     'Whoever has this file can administer the ring and add boards to it. Keep it with your backups.',
-  ], 'Download', async () => download('cluster.key', new Blob([(await call('_export_key')).key])));
+  ], 'Download', async () => download('cluster.key', new Blob([(await call('export_key')).key])));
   setInterval(() => router.isShown('access') && load(), REFRESH_MS);
 }
 
@@ -63,13 +63,13 @@ export const host = () => failover.address() ?? address;
 export async function load() {
   if (!owner.rules()) return;
   try {
-    const answers = await run.callEach('_get_credentials', {});
+    const answers = await run.callEach('get_credentials', {});
     const { tokens, hooks, exposed = [] } = (answers.find((it) => it.dest === id) ?? answers[0]).result;
     /** @type {any[]} Each board knows only the requests that it has received. */
     const uses = answers.flatMap((it) => it.result.hooks).filter((it) => it.uses > 0);
     listTokens(tokens);
     listHooks(hooks, uses, exposed.map((/** @type {any} */ it) => it.secret));
-    const lists = await run.callEach('_list_s3_keys', {});
+    const lists = await run.callEach('list_s3_keys', {});
     listS3Keys((lists.find((it) => it.dest === id) ?? lists[0]).result.keys, lists.flatMap((it) => it.result.keys));
     report('access-fault', '');
   } catch (error) {
@@ -119,7 +119,7 @@ const scopeText = (scope) => SCOPES.find(([it]) => it === scope)?.[1] ?? scope;
 function listTokens(tokens) {
   const rows = tokens.map((it) => [it.name, scopeText(it.replaced && it.scope === 'admin' ? 'write' : it.scope), reachOf(it),
     !it.valid ? 'no longer valid' : it.replaced ? 'ends within a day, with the replaced cluster key' : it.expires ? `expires ${moment(it.expires * 1000).slice(0, -3)}` : 'never expires']);
-  list('token', rows, (at, name) => [replaceButton(name, () => newToken(tokens[at])), revokeButton(name, () => call('_revoke_token', { name }))]);
+  list('token', rows, (at, name) => [replaceButton(name, () => newToken(tokens[at])), revokeButton(name, () => call('revoke_token', { name }))]);
 }
 
 /** @type {(hook: Hook) => string} */
@@ -135,7 +135,7 @@ function listHooks(hooks, uses, exposed) {
   const isExposed = (name) => exposed.includes(`hook/${name}`);
   const rows = hooks.map((it) => [it.name, ...isExposed(it.name) ? [EXPOSED] : [], effectOf(it), lastUse(uses.filter((use) => use.name === it.name))]);
   list('hook', rows, (at, name) => [...isExposed(name) ? [replaceButton(name, () => newHook(hooks[at])), keepButton(`hook/${name}`, name)] : [],
-    revokeButton(name, () => call('_revoke_hook', { name }))]);
+    revokeButton(name, () => call('revoke_hook', { name }))]);
 }
 
 /**
@@ -170,7 +170,7 @@ function listS3Keys(keys, uses) {
   list('s3', rows, (at, name) => {
     const { access_key, exposed } = keys[at];
     return [...exposed ? [replaceButton(name, () => replaceKey(keys[at])), keepButton(`s3/${access_key}`, name)] : [],
-      revokeButton(name, () => call('_remove_s3_key', { access_key }), () => effectsOnBackups(access_key))];
+      revokeButton(name, () => call('remove_s3_key', { access_key }), () => effectsOnBackups(access_key))];
   });
 }
 
@@ -190,7 +190,7 @@ async function replaceKey(old) {
     word: 'Create key',
     fields: [{ ...NAME, value: name ? nextName(name) : '', hint: `It has the same rights: ${scopeText(scope)} · ${bucket ? `bucket ${bucket}` : 'all buckets'}.` }],
     async submit(values) {
-      const key = await call('_make_s3_key', { name: values.name, scope, bucket: bucket ?? undefined });
+      const key = await call('make_s3_key', { name: values.name, scope, bucket: bucket ?? undefined });
       reveal(`S3 key ${values.name}`, ['Access key or user name:', copyable(key.access_key),
         'Secret or password. Copy it now, because it is not shown again:', copyable(key.secret_key),
         ...old.exposed ? await authority.offerNew(host()) : [], ...lastStep(old)]);
@@ -206,12 +206,12 @@ async function replaceKey(old) {
  * @returns {Promise<{access_key: string, secret_key: string}>}
  */
 export async function makeBackupKey(bucket, scope) {
-  const [{ keys }] = await Promise.all([call('_list_s3_keys', {}), failover.load()]);
+  const [{ keys }] = await Promise.all([call('list_s3_keys', {}), failover.load()]);
   const first = `${bucket.slice(0, 40).replaceAll('.', '-')}${scope === 'read' ? '-sheet' : ''}`;
   const taken = keys.map((/** @type {any} */ it) => it.name);
   let name = first;
   for (let number = 2; taken.includes(name); number += 1) name = `${first}-${number}`;
-  const { access_key, secret_key } = await call('_make_s3_key', { name, scope, bucket });
+  const { access_key, secret_key } = await call('make_s3_key', { name, scope, bucket });
   return { access_key, secret_key };
 }
 
@@ -241,10 +241,10 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
       if (bucket && program === 'rclone' && scope === 'write' && await isRestic(bucket)) {
         throw new Failure(`${bucket} holds a restic repository, which other files could damage. Choose another bucket.`);
       }
-      if (bucket) await call('_set_bucket', { bucket });
+      if (bucket) await call('set_bucket', { bucket });
       if (days && canWatch(values)) await notify.expect(bucket, days);
-      const hasFiles = Boolean(bucket) && (await call('_list_objects', { bucket, delimiter: '', limit: 1 })).objects.length > 0;
-      const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
+      const hasFiles = Boolean(bucket) && (await call('list_objects', { bucket, delimiter: '', limit: 1 })).objects.length > 0;
+      const key = isKeyed ? await call('make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
       reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [
         isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'This ring is open, so it needs no key of its own.',
         ...await s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope, hasFiles, program),
@@ -302,7 +302,7 @@ function newToken(old) {
         { name: 'bucket', label: 'Bucket', spelling: 'bucket', when: only('bucket') }, expiry],
     async submit(values) {
       const [{ name, days }, { scope }, limits] = [values, old ?? values, old ?? limitsOf(values)];
-      const { token } = await call('_create_token', { name, scope, prefix: limits.prefix ?? undefined, bucket: limits.bucket ?? undefined, ttl_s: days * 86400 || undefined });
+      const { token } = await call('create_token', { name, scope, prefix: limits.prefix ?? undefined, bucket: limits.bucket ?? undefined, ttl_s: days * 86400 || undefined });
       const { prefix } = limits;
       const bucket = typeof prefix === 'string' ? '' : limits.bucket?.replace('*', 'files');
       const [isRead, key] = [scope === 'read', `${prefix ?? ''}lamp`];
@@ -338,11 +338,11 @@ async function newHook(old) {
     async submit(entered) {
       /** @type {import('./dialog.js').Values} */
       const values = old ? { ...old, kind: EFFECTS.find(([it]) => it in old)?.[0] } : entered;
-      const { name, path } = await call('_create_hook', { name: entered.name, [values.kind]: values[values.kind] });
+      const { name, path } = await call('create_hook', { name: entered.name, [values.kind]: values[values.kind] });
       const url = `http://${host()}${path}`;
       const example = values.kind === 'count' ? '' : `${values.kind === 'prefix' ? '/temp' : ''}?value=21.5`;
       // A device shows nobody its errors, so the page checks that the ring can count.
-      const warnings = values.kind !== 'count' ? [] : await call('_add_count', { key: values.count, by: 0 })
+      const warnings = values.kind !== 'count' ? [] : await call('add_count', { key: values.count, by: 0 })
         .then(() => [], (error) => [make('p', { class: 'fault' }, `The webhook cannot count yet. ${error.message}`)]);
       reveal(`Webhook ${name}`, [...warnings, 'Copy this URL into the device now. It is not shown again.', copyable(url),
         'To try it:', copyable(`curl "${url}${example}"`),

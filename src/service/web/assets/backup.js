@@ -53,7 +53,7 @@ async function programOf(omitted) {
     return '{}';
   }
   const isSecure = location.protocol === 'https:' || /^(localhost|127\.[\d.]+|\[::1])$/.test(location.hostname);
-  const { program, unreadable, older, ...lists } = membersOf(await callText(isSecure ? '_export_program' : 'get_program'));
+  const { program, unreadable, older, ...lists } = membersOf(await callText(isSecure ? 'export_program' : 'get_program'));
   if (unreadable !== '0') omitted.push(`${unreadable} definitions that need newer software`);
   if (program) return program;
   if (lists.devices.includes('…')) omitted.push('the secrets of devices (open this page over https to save them)');
@@ -68,7 +68,7 @@ async function save() {
   const omitted = ['locks and the keys attached to them',
     "the cluster key, tokens, webhooks, the owner's password, and boards' settings and labels",
     'pending delays, the message log and the script log', 'S3 keys, sites and the council', 'notifications and an imported certificate'];
-  const files = await poll('_get_file_state');
+  const files = await poll('get_file_state');
   if (files === null || files.bytes > 0) omitted.unshift(`${files ? `${bytes(files.bytes)} of` : 'any'} files (copy them with roundel cp -r)`);
   const program = (await programOf(omitted)).replace(/[\r\n]+/g, ' ');
   const created = new Date().toISOString();

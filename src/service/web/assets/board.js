@@ -51,7 +51,7 @@ function rename(node) {
   edit({
     title: `Label for ${node.name}`,
     fields: [{ name: 'label', label: 'Label', value: labels.get(node.hash), isOptional: true, hint: 'Any text, such as the room. Its name on the network stays the same.' }],
-    submit: ({ label }) => call('_set_label', { node: node.hash, label }),
+    submit: ({ label }) => call('set_label', { node: node.hash, label }),
   });
 }
 

@@ -41,7 +41,7 @@ export function newBucket() {
     fields: [{ name: 'bucket', label: 'Name', spelling: 'bucket', hint: 'At least three letters or digits, such as `photos`.' }],
     async submit(values) {
       const bucket = values.bucket.trim();
-      await call('_set_bucket', { bucket });
+      await call('set_bucket', { bucket });
       router.go(routeOf({ bucket, key: '' }));
     },
   });
@@ -57,7 +57,7 @@ export function newFolder({ bucket, key }) {
       if (cleaned(name) === '') throw new Failure('Fill in “Name” first.');
       const [found] = await locate(bucket, [key + withSlash(name)]);
       const folder = { bucket, key: found.key };
-      if (!found.kind) await call('_put_object', { ...folder, text: '' });
+      if (!found.kind) await call('put_object', { ...folder, text: '' });
       router.go(routeOf(folder));
     },
   });
@@ -117,7 +117,7 @@ export function setPublic(bucket, isPublic) {
     ? 'Anybody who can reach a board will be able to list and download its files. Televisions will show its videos, music and pictures.'
     : 'Reading its files will need your password, a token that may write, an S3 key or a share link.';
   ask(`Make ${bucket} ${word}?`, [effect], `Make ${word}`, async () => {
-    await call('_set_bucket', { bucket, public: isPublic });
+    await call('set_bucket', { bucket, public: isPublic });
     finish(`${bucket} is now ${word}.`);
   });
 }
@@ -134,7 +134,7 @@ export function share(file) {
     word: 'Create link',
     fields: [{ name: 'hours', label: 'The link expires', value: '168', options: [['1', 'After an hour'], ['24', 'After a day'], ['168', 'After a week'], ['720', 'After 30 days']] }],
     async submit({ hours }) {
-      const { url } = await call('_share_object', { ...file, expires_s: hours * 3600 });
+      const { url } = await call('share_object', { ...file, expires_s: hours * 3600 });
       const until = moment(Date.now() + hours * 3600000).slice(0, -3);
       reveal('Share link', [`Anybody who has this link and can reach this board can download ${titleOf(file)} until ${until}.`,
         copyable(access.origin() + url), LAN_ONLY, 'It stops working when the file is changed, renamed or removed.']);
@@ -148,8 +148,8 @@ export function share(file) {
  * @param {string} key
  */
 async function move(file, key) {
-  await call('_copy_object', { ...file, to: `${file.bucket}/${key}` });
-  await call('_remove_object', file);
+  await call('copy_object', { ...file, to: `${file.bucket}/${key}` });
+  await call('remove_object', file);
 }
 
 /**
@@ -215,9 +215,9 @@ export function remove(rows) {
     if (!keepTime && !await choose(`${title}?`, [...await lossOf(rows), retention.finality()], 'Remove')) return '';
     /** @type {string[]} */
     const keys = [];
-    let text = await forEachFile(rows, job, 'removed', (file) => call('_remove_object', file).then(() => keys.push(file.key)));
+    let text = await forEachFile(rows, job, 'removed', (file) => call('remove_object', file).then(() => keys.push(file.key)));
     if (rows.length === 1 && !job.signal.aborted) {
-      if (kind === 'bucket') await call('_remove_bucket', { bucket });
+      if (kind === 'bucket') await call('remove_bucket', { bucket });
       if (kind !== 'folder') text = `Removed ${kind === 'bucket' ? 'the bucket ' : ''}${titleOf(place)}.`;
     }
     if (!keepTime || keys.length === 0) return text;

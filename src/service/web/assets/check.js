@@ -42,7 +42,7 @@ export function start() {
 }
 
 /** Returns what the boards know of their data. A probe would keep their disks awake while the page is open. */
-export const dataState = () => poll('_get_data_state', undefined, { cached: true });
+export const dataState = () => poll('get_data_state', undefined, { cached: true });
 
 async function load() {
   if (document.hidden || byId('check').offsetParent === null) return;
@@ -50,7 +50,7 @@ async function load() {
   const damaged = boards.filter((it) => ['damaged', 'incomplete'].includes(it.state) && owner.rules());
   const problems = damaged.flatMap((it) => it.problems).join();
   if (problems !== listedFor) {
-    const answer = problems ? await poll('_check_data') : {};
+    const answer = problems ? await poll('check_data') : {};
     if (answer) [files, offline, listedFor] = [answer.files ?? [], answer.offline_files ?? [], problems];
   }
   render(byId('check-state'), [boards, files, offline, owner.rules()], build);
@@ -85,7 +85,7 @@ function describe(board) {
  * @param {string} effect
  */
 const control = (label, action, effect) => button(`${label}…`,
-  () => ask(`${label}?`, [effect], label, () => call('_check_data', { action }).then(load)));
+  () => ask(`${label}?`, [effect], label, () => call('check_data', { action }).then(load)));
 
 function build() {
   const worstFirst = [...boards].sort((a, b) => Number(a.state === 'verified') - Number(b.state === 'verified'));

@@ -47,7 +47,7 @@ const hasFiles = async (bucket) => (await listFirst({ bucket, key: '' }, 1)).obj
 
 /** Returns the hosts at which a job looks for the ring. */
 async function addresses() {
-  const [{ cluster }, { name }] = await Promise.all([call('get_cluster_state', {}), call('_get_failover', {})]);
+  const [{ cluster }, { name }] = await Promise.all([call('get_cluster_state', {}), call('get_failover', {})]);
   const boards = cluster.nodes.filter((/** @type {any} */ it) => /^[\d.]+$/.test(it.addr)).slice(0, 8).map((/** @type {any} */ it) => `${it.addr}:${it.port}`);
   return [...new Set([access.host(), name, ...boards].filter(Boolean))].join(' ');
 }
@@ -74,7 +74,7 @@ export async function backUp(proposed) {
     async submit(values) {
       const [{ system, folder, days }, bucket] = [values, isNew(values) ? values.bucket : values.computer];
       if (/\p{Cc}/u.test(folder)) throw new Failure('A tab or another control character cannot be pasted into a terminal. Choose the folder above this one.');
-      await call('_set_bucket', { bucket });
+      await call('set_bucket', { bucket });
       const exists = await isRestic(bucket);
       // A new repository in this bucket would hide the old one, and an undo would then mix the two.
       if (!exists && retention.of(bucket) && await wasRestic(bucket)) throw new Failure(`The files of ${bucket} were removed, but its trash has them. Under Files, open it and choose Undo damage. To start anew instead, choose Another one.`);

@@ -156,7 +156,7 @@ export async function renew(bucket) {
 
 /** @param {Backup} backup */
 const revokeReplacedKeys = (backup) => ask('Revoke the old key?', [`${backup.bucket} already gets uploads with a new key. Only a program that still has the old one stops.`], 'Revoke', async () => {
-  for (const { access_key } of inventory.replacedKeysOf(backup)) await call('_remove_s3_key', { access_key });
+  for (const { access_key } of inventory.replacedKeysOf(backup)) await call('remove_s3_key', { access_key });
   load();
 });
 
@@ -165,7 +165,7 @@ export function retire(bucket) {
   ask(`Retire the backup of ${bucket}?`, ['Its key is revoked, so nothing more is backed up, and you are no longer warned of that.',
     'Everything that was backed up is kept, and can be restored. You can set it up again later.'], 'Retire', async () => {
     const job = (await inventory.find(bucket))?.job;
-    await call('_retire_backup', { bucket });
+    await call('retire_backup', { bucket });
     load();
     if (!job) return;
     reveal(`${bucket} is retired`, ['If you still have that computer, stop its daily attempts.', ...job.version >= JOB_WITH_MODES ? pasting(job, bucket, 'remove')

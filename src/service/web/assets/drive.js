@@ -39,9 +39,9 @@ export function connect() {
       { ...notify.daysField(7), when: (values) => isKeyed && writes(values) && values.system === 'app' }],
     async submit(values) {
       const { system, name, scope, bucket, days } = values;
-      if (bucket) await call('_set_bucket', { bucket });
+      if (bucket) await call('set_bucket', { bucket });
       if (isKeyed && writes(values) && system === 'app' && days) await notify.expect(bucket, days);
-      const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket: bucket || undefined }) : null;
+      const key = isKeyed ? await call('make_s3_key', { name: name.trim(), scope, bucket: bucket || undefined }) : null;
       const url = urlFor(system) + (bucket ? `${bucket}/` : '');
       reveal('Connect a drive', [...key ? await authority.offer(access.host()) : [], STEPS[system], copyable(url),
         ...(key ? ['User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key)]
@@ -61,7 +61,7 @@ export async function backUpPhone(known) {
       { ...notify.daysField(known ? (notify.expectationOf(known)?.every_s ?? 0) / 86400 || PHONE_DAYS : PHONE_DAYS), label: 'Warn me after this many days without a new photo', isOptional: false, hint: undefined }],
     async submit({ bucket, days }) {
       if (!(Number(days) > 0)) throw new Failure('Give a number of days from 1 to 400.');
-      await call('_set_bucket', { bucket });
+      await call('set_bucket', { bucket });
       if (!known && (await listFirst({ bucket, key: '' }, 1)).objects.length > 0) throw new Failure(`${bucket} holds files already. Choose another name.`);
       await notify.expect(bucket, days);
       const key = await access.makeBackupKey(bucket, 'write');

@@ -113,7 +113,7 @@ export async function showVersions({ bucket, key }) {
       size === null || isCurrent ? null : button('Restore', () => bringBack().catch(fail), 'plain', `Restore the version of ${time}`));
   };
   /** @type {{versions: Version[], next: ?string} | void} */
-  const page = await call('_list_versions', { bucket, key, limit: VERSIONS_MAX }).catch(fail);
+  const page = await call('list_versions', { bucket, key, limit: VERSIONS_MAX }).catch(fail);
   reveal(`Versions of ${title}`, [make('ul', { class: 'list', id: 'versions' }, ...(page?.versions ?? []).map(itemOf)), fault,
     ...(page?.next ? ['For older versions, choose Trash, and then An earlier time.'] : [])]);
 }
@@ -127,10 +127,10 @@ export async function showVersions({ bucket, key }) {
 function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeMs, by }, isBackup) {
   const before = { timeMs, isPartial: timeMs < oldestMs };
   const accept = () => ask('Accept the change?', ['This warning ends, and the old files expire as usual.'], 'Accept',
-    () => call('_set_history', { bucket, dismiss: true, as_of: timeMs }).then(() => reload(false)));
+    () => call('set_history', { bucket, dismiss: true, as_of: timeMs }).then(() => reload(false)));
   const acceptAll = () => ask('Is this normal?', [`Such changes${retention.byText(by)} will cause no more warnings here. Another key, or a clearly larger change, still does.`,
     'Choose this for a program that replaces its files regularly.'], 'This is normal',
-  () => call('_set_history', { bucket, normal: true, as_of: timeMs }).then(() => reload(false)));
+  () => call('set_history', { bucket, normal: true, as_of: timeMs }).then(() => reload(false)));
   return [make('p', {}, `${many(files, 'file')} were replaced or removed after ${moment(timeMs)}${retention.byText(by)}. If you did not mean that, stop the program that writes here, and undo it.`),
     ...by.filter((it) => it.revocable).map((it) => button(`Revoke ${it.text}…`, () => revoke(it))),
     button('Undo', () => undo.restore({ bucket, key: '' }, before), 'strong'),
@@ -140,12 +140,12 @@ function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeM
 
 /** @param {import('./retention.js').Author} author */
 const revoke = ({ id, name, kind, text }) => ask(`Revoke ${text}?`, ['The program that uses it is refused at once, in all buckets. Give it a new one when its computer is clean.'], 'Revoke',
-  () => (kind === 'key' ? call('_remove_s3_key', { access_key: id }) : call('_revoke_token', { name })).then(() => reload(false)));
+  () => (kind === 'key' ? call('remove_s3_key', { access_key: id }) : call('revoke_token', { name })).then(() => reload(false)));
 
 /** @param {import('./retention.js').History} history */
 const showNormal = ({ name: bucket, normal }) => ask('Warn about these changes again?',
   normal.map((it) => `The usual changes${retention.byText(it.by)}, of up to ${many(it.files_max, 'file')} at once.`), 'Warn again',
-  () => retention.count(bucket, new AbortController().signal).then(() => call('_set_history', { bucket, normal: false })).then(() => reload(false)));
+  () => retention.count(bucket, new AbortController().signal).then(() => call('set_history', { bucket, normal: false })).then(() => reload(false)));
 
 /**
  * Shows the buttons and notices for the past of a folder.

@@ -41,7 +41,7 @@ export function chooseBoard(boards, self) {
 /** @param {string} [dest] The board, unless it is this one. */
 export async function confirmErasure(dest) {
   /** @type {?Erasure} */
-  const erasure = await poll('_get_erasure', dest);
+  const erasure = await poll('get_erasure', dest);
   if (!erasure || erasure.plan.refusal) {
     reveal('The board cannot be erased now', [`Nothing was erased: ${erasure?.plan.refusal ?? 'the board is starting, is offline or needs an update'}.`]);
     return;
@@ -53,7 +53,7 @@ export async function confirmErasure(dest) {
     fields: [{ name: 'board', label: `Type ${name} to confirm`, hint: plan.warnings.join(' ') }],
     async submit({ board }) {
       if (board.trim().toLowerCase() !== name.toLowerCase()) throw new Failure(`Type ${name} to confirm. Nothing was erased.`);
-      await call('_erase_board', { node, discard: plan.discards }, dest);
+      await call('erase_board', { node, discard: plan.discards }, dest);
       setTimeout(() => follow(erasure, dest));
     },
   });
@@ -70,7 +70,7 @@ async function follow({ name, url, powers_off: powersOff }, dest) {
     : 'Leave it on until it reports that it is erased.']);
   while (status.isConnected && byId('notice').hasAttribute('open')) {
     /** @type {?Erasure} */
-    const now = await poll('_get_erasure', dest);
+    const now = await poll('get_erasure', dest);
     if (now?.progress.fault) {
       status.parentElement?.replaceChildren(make('p', { class: 'fault', role: 'alert' }, `Nothing was erased: ${now.progress.fault}.`));
       return;

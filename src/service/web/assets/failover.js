@@ -44,7 +44,7 @@ export const advice = () => (state?.address ? 'This is the ring’s address. It 
 /** Calls that fail while the feed goes on have met a certificate that the browser has yet to accept. */
 async function noteFailure() {
   if (location.protocol !== 'https:' || byId('link').dataset.link !== 'live') return;
-  if (await call('_get_failover').then(() => true, (failure) => failure.code !== 0)) return;
+  if (await call('get_failover').then(() => true, (failure) => failure.code !== 0)) return;
   failures += 1;
   if (failures === 1) setTimeout(load, 500);
   if (failures !== 2) return;
@@ -54,7 +54,7 @@ async function noteFailure() {
 
 export async function load() {
   /** @type {?Failover} */
-  const next = await poll('_get_failover');
+  const next = await poll('get_failover');
   if (!next) return noteFailure();
   failures = 0;
   state = next;
@@ -76,7 +76,7 @@ export function change() {
     { name: 'on', label: 'One board of two', value: String(state?.on), options: [['true', 'Carries on alone'], ['false', 'Waits for the other']] },
     { name: 'local', label: 'Certificate for roundel.local', value: String(state?.local), when: () => Boolean(state?.name),
       options: [['true', 'The same on all boards'], ['false', 'Each board’s own']] }],
-    submit: (values) => call('_set_failover', {
+    submit: (values) => call('set_failover', {
       address: values.address.trim() || 'auto', on: values.on === 'true', local: state?.name ? values.local === 'true' : undefined,
     }).then(follow),
   });
@@ -93,5 +93,5 @@ export async function carryOn() {
     'Has the other board run alone since then? If so, its newer files are missing here until it is back, and a program that syncs from the ring may delete its own copies of them.',
     count ? `Only the other board has all of ${many(count, 'file')}, which programs will not see until it is back: ${files.join(', ')}${count > files.length ? ' and more' : ''}.`
       : 'If both went off together, as in a power cut, it is safe to continue. The other board stays a member.'],
-  'Continue', () => call('_check_data', { action: 'carry_on' }));
+  'Continue', () => call('check_data', { action: 'carry_on' }));
 }

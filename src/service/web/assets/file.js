@@ -168,7 +168,7 @@ async function list() {
   byId('files').setAttribute('aria-busy', 'true');
   try {
     /** @type {[{buckets: Bucket[], synced_ms?: number}, void]} */
-    const [{ buckets: all, synced_ms: syncedMs }] = await Promise.all([call('_list_objects', { degraded: true }), retention.load()]);
+    const [{ buckets: all, synced_ms: syncedMs }] = await Promise.all([call('list_objects', { degraded: true }), retention.load()]);
     all.push(...await removedBuckets(all));
     if (mine !== loads) return;
     buckets = all;
@@ -221,7 +221,7 @@ async function list() {
  */
 async function removedBuckets(existing) {
   const names = retention.all().filter((it) => it.keep_s > 0).map((it) => it.name).filter((name) => !existing.some((it) => it.name === name));
-  const pages = await Promise.all(names.map((bucket) => call('_list_versions', { bucket, removed: true, limit: 1 }).catch(() => null)));
+  const pages = await Promise.all(names.map((bucket) => call('list_versions', { bucket, removed: true, limit: 1 }).catch(() => null)));
   return names.filter((_, at) => pages[at]?.versions.length).map((name) => ({ name, public: false, isRemoved: true }));
 }
 

@@ -39,10 +39,10 @@ const TONES = { good: 'good', waiting: 'warn', unverified: 'warn', copy: '', ret
 const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
 
 /** @returns {Promise<Backup[]>} */
-export const list = async () => (await call('_get_backups', {})).backups;
+export const list = async () => (await call('get_backups', {})).backups;
 
 /** @returns {Promise<?Backup[]>} The same in one request with other polls, or null after a failure. */
-export const polled = async () => (await poll('_get_backups'))?.backups ?? null;
+export const polled = async () => (await poll('get_backups'))?.backups ?? null;
 
 /** @param {string} bucket */
 export const find = async (bucket) => (await list()).find((it) => it.bucket === bucket);

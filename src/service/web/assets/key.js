@@ -15,8 +15,6 @@ let state = null;
 let code = null;
 /** Boards of the same cluster in other rings, while this board waits for one. */
 let near = [];
-/** @type {{older?: string[], warning?: string}} The waiting boards of an earlier release that bring data. */
-let risk = {};
 let waiting = false;
 let isAsked = false;
 let changed = () => {};
@@ -66,7 +64,6 @@ export const showsWaiting = () => waiting || isAsked;
 export function findings(node, alerts) {
   const rows = [];
   const session = owner.current();
-  risk = alerts.find((alert) => alert.kind === 'board_waiting')?.details ?? {};
   // A board that waits for a ring would form a second one with the boards that it accepts.
   const awaitsRing = alerts.some((alert) => alert.kind === 'board_waiting' && alert.subject);
   const asking = owner.rules() && !awaitsRing ? (state?.asking ?? []).filter((board) => !ring.nodeOf(board.id)) : [];
@@ -110,14 +107,10 @@ function stayApart() {
     'Stop asking', () => call('confirm_cluster', {}));
 }
 
-/** @type {(boards: {id: string}[]) => string[]} */
-const warningsOf = (boards) => (risk.warning && boards.some((it) => risk.older?.includes(it.id)) ? [risk.warning] : []);
-
 function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
     `Its id is ${grouped(board.id)}; its own page shows the same. It gets `
       + 'the same rights as the other boards. Do not accept a board that is to keep an off-site copy.',
-    ...warningsOf([board]),
   ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }),
   owner.current().private && ['Make a join code', makeCode]);
 }
@@ -136,7 +129,6 @@ function acceptAll(boards) {
   decide(`Let ${many(boards.length, 'board')} in?`, [
     ...boards.map((board) => `${called({ name: board.name, hash: board.id })}, whose id starts with ${grouped(board.id.slice(0, 8))}`),
     'Each gets the same rights as the other boards.',
-    ...warningsOf(boards),
   ], 'Accept', () => Promise.all(boards.map((board) => call('accept_node', { node: board.id }))));
 }
 
@@ -154,7 +146,7 @@ export function showApart(health) {
   const button = byId('key-apart');
   button.hidden = !health.kept_apart;
   button.onclick = () => ask('Report other rings again?', ['The Overview then shows how to join them.'],
-    'Report', () => call('_keep_apart', { undo: true }));
+    'Report', () => call('keep_apart', { undo: true }));
 }
 
 function refuse(board) {

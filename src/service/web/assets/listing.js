@@ -46,7 +46,7 @@ export async function* rowsOf({ bucket, key: prefix }, search, past) {
   do {
     const params = { bucket, prefix, delimiter: search ? '' : '/', after, limit: LIST_ENTRIES_MAX };
     /** @type {import('./object.js').Listing & {versions: {key: string, version: string, size: number, removed_ms: number}[]}} */
-    const page = await (isTrash ? call('_list_versions', { ...params, removed: true }) : call('_list_objects', { ...params, degraded: true, as_of: timeMs, partial: isPartial }));
+    const page = await (isTrash ? call('list_versions', { ...params, removed: true }) : call('list_objects', { ...params, degraded: true, as_of: timeMs, partial: isPartial }));
     if ('thinned' in page) past.isThinned = true;
     const files = isTrash ? page.versions.map((it) => ({ ...row('file', it.key, `version=${it.version}`), size: it.size, timeMs: it.removed_ms }))
       : page.objects.map((it) => ({ ...row('file', it.key, timeMs ? `as_of=${timeMs}${isPartial ? '&partial=true' : ''}` : undefined), size: it.size, etag: it.etag, timeMs: it.modified_ms ?? it.time_ms }));

@@ -55,7 +55,7 @@ const cards = new Map();
  * @param {Board} board
  */
 export async function load(board) {
-  const report = await poll('_get_machine', board.hash);
+  const report = await poll('get_machine', board.hash);
   if (report?.storage) machines.set(board.hash, { board, report });
 }
 
@@ -189,12 +189,12 @@ function controls(board, report) {
   /** @type {(word: string, text: string, method: string) => HTMLElement} */
   const power = (word, text, method) => button(`${word}…`,
     () => ask(`${word} ${name}?`, [text], word, () => call(method, {}, board.hash)), 'plain', `${word} ${name}`);
-  const blink = () => call('_blink_machine', {}, board.hash).then(
+  const blink = () => call('blink_machine', {}, board.hash).then(
     () => reveal(`${name} is blinking`, ['For half a minute, its LED flashes three times and then pauses.']),
     (error) => reveal(`${name} cannot blink`, [error.message]));
   return make('div', {}, report.has_led ? button('Blink', blink, 'plain', `Blink ${name}`) : null,
-    power('Restart', 'It is offline for about a minute.', '_restart_machine'),
-    power('Shut down', 'Wait half a minute before you unplug it. To start it again, disconnect its power and connect it again.', '_shut_down_machine'));
+    power('Restart', 'It is offline for about a minute.', 'restart_machine'),
+    power('Shut down', 'Wait half a minute before you unplug it. To start it again, disconnect its power and connect it again.', 'shut_down_machine'));
 }
 
 /**
@@ -211,7 +211,7 @@ function erase(board, disk, state) {
     title: `Erase everything on ${disk.name} of ${called(board)} for good?`,
     word: 'Erase and use',
     fields: [{ name: 'disk', label: `Type ${disk.name} to confirm`, hint }],
-    submit: (values) => call('_erase_disk', { disk: disk.id, name: values.disk }, board.hash),
+    submit: (values) => call('erase_disk', { disk: disk.id, name: values.disk }, board.hash),
   });
 }
 
@@ -221,7 +221,7 @@ function erase(board, disk, state) {
  * @param {boolean} isSwitch Whether the board switches to the store. Otherwise it takes over its content.
  */
 function resume(board, store, isSwitch) {
-  const submit = () => call('_use_old_store', { store: store.id }, board.hash);
+  const submit = () => call('use_old_store', { store: store.id }, board.hash);
   const repair = 'A damaged file system is repaired first, unless the disk has read errors.';
   if (!isSwitch) {
     ask('Take over the old store?', [`${summary(store)}. If it is of this ring, ${called(board)} takes the keys and files that the ring lacks and has not removed.`,
@@ -244,7 +244,7 @@ function remove(board, store) {
     fields: [{ name: 'word', label: 'Type delete to confirm', hint }],
     submit: ({ word }) => {
       if (word.trim().toLowerCase() !== 'delete') throw new Failure('Type delete to confirm. Nothing was deleted.');
-      return call('_delete_old_store', { store: store.id }, board.hash);
+      return call('delete_old_store', { store: store.id }, board.hash);
     },
   });
 }

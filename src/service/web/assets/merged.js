@@ -116,7 +116,7 @@ function rowOf([name, json]) {
     fieldValue.focus();
   };
   const plural = json ? 'fields' : 'elements';
-  const remove = () => change(`_remove_${plural}`, `"${plural}":${JSON.stringify([name])}`);
+  const remove = () => change(`remove_${plural}`, `"${plural}":${JSON.stringify([name])}`);
   const actions = [json && button('Edit', edit, 'plain', `Edit ${name}`), button('Remove', remove, 'plain', `Remove ${name}`)];
   const shown = json && owner.writes() ? cut(json, SHOWN_CHARS) : json;
   return make('li', {}, make('div', { class: 'mono' }, keyText(name, 1024), json && make('p', { class: 'quiet' }, shown)),
@@ -142,14 +142,14 @@ export async function submit(isSubtraction) {
   if (key.value === '') return complain('Enter a key of 1 to 1,024 bytes.', key);
   if (type === 'pncounter') {
     if (!/^\s*[+-]?\d+\s*$/.test(text)) return complain('The amount is a whole number, such as 1 or 250.', input);
-    return change('_add_count', `"by":${isSubtraction ? -BigInt(text) : BigInt(text)}`);
+    return change('add_count', `"by":${isSubtraction ? -BigInt(text) : BigInt(text)}`);
   }
   if (text === '') return complain(`Fill in “${KINDS[type]?.label}” first.`, input);
   const json = jsonOf(value);
   if (json === null) return complain('The value starts like JSON, but is not valid. Correct it, or put it in quotes.', fieldValue);
   // An input field drops line breaks, which must not turn an edit into a second field.
   const name = JSON.stringify(text === edited.replace(/[\r\n]/g, '') ? edited : text);
-  const isDone = await (type === 'orset' ? change('_add_elements', `"elements":[${name}]`) : change('_set_fields', `"fields":{${name}:${json}}`));
+  const isDone = await (type === 'orset' ? change('add_elements', `"elements":[${name}]`) : change('set_fields', `"fields":{${name}:${json}}`));
   if (isDone && input.value === text && fieldValue.value === value) {
     [edited, input.value, fieldValue.value] = ['', '', ''];
     input.focus();
@@ -195,7 +195,7 @@ async function change(method, member) {
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     // Unlike all other writes, a count is not safe to repeat.
-    const isInDoubt = method === '_add_count' && (error.code === 0 || error.data.outcome === 'unknown');
+    const isInDoubt = method === 'add_count' && (error.code === 0 || error.data.outcome === 'unknown');
     const message = isInDoubt ? 'The count was not confirmed, but may have been applied. Check the total before you repeat it.' : error.message;
     if (isStillOpen()) complain(message);
     else report('bucket-fault', `${keyText(name, 40)}: ${message}`);

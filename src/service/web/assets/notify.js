@@ -36,7 +36,7 @@ export const expectationOf = (bucket) => state?.buckets.find((it) => it.bucket =
 export const expectsWrites = () => Boolean(state?.buckets.length);
 
 export async function load() {
-  state = owner.rules() && owner.current().access === 'keyed' ? await poll('_get_notifications') ?? state : null;
+  state = owner.rules() && owner.current().access === 'keyed' ? await poll('get_notifications') ?? state : null;
   byId('notify-new').hidden = !state;
   report('notify-empty', !state ? 'The owner can set this up after logging in.'
     : state.targets.length ? '' : 'Nobody is told yet when a board or a disk fails, the ring is full or a backup stops.');
@@ -48,7 +48,7 @@ export async function load() {
 function rowOf({ name, service, host, after_s: afterS, delivered_ms: deliveredMs, error, exposed }) {
   const details = [SERVICES.find(([it]) => it === service)?.[1], host, `after ${duration(afterS * 1000)}`, deliveredMs && `last sent ${minute(deliveredMs)}`];
   const remove = () => ask(`Remove ${name}?`, ['Nothing more is sent to it.'], 'Remove',
-    () => call('_remove_notification', { name }).then(() => showResult('', '')).then(load));
+    () => call('remove_notification', { name }).then(() => showResult('', '')).then(load));
   return make('li', {},
     make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.filter(Boolean).join(' · ')),
       error && make('p', { class: 'fault', role: 'alert' }, `The last attempt failed: ${error}.`),
@@ -70,7 +70,7 @@ function showResult(done, fault) {
 async function test(name) {
   showResult('Sending a test …', '');
   try {
-    showResult(`A test was sent to ${name}. ${(await call('_test_notification', { name })).next}`, '');
+    showResult(`A test was sent to ${name}. ${(await call('test_notification', { name })).next}`, '');
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     showResult('', `The test of ${name} failed. ${error.message}`);
@@ -90,15 +90,15 @@ export function add(onTested) {
       { name: 'service', label: 'Service', options: SERVICES, isOptional: true,
         hint: 'A service such as healthchecks.io also tells you when all boards have lost power.' }],
     async submit({ url, service }) {
-      const { name } = await call('_add_notification', { url: url.trim(), service: service || undefined });
+      const { name } = await call('add_notification', { url: url.trim(), service: service || undefined });
       if (!onTested) {
         test(name);
         return;
       }
       try {
-        report('setup-done', `A test was sent. ${(await call('_test_notification', { name })).next}`);
+        report('setup-done', `A test was sent. ${(await call('test_notification', { name })).next}`);
       } catch (error) {
-        await call('_remove_notification', { name });
+        await call('remove_notification', { name });
         throw error;
       }
       await onTested();
@@ -120,7 +120,7 @@ export const daysField = (value) => ({ name: 'days', label: 'Warn me after this 
  */
 export async function expect(bucket, days) {
   if (Number(days) < 0 || Number(days) > 400) throw new Failure('Give a number of days up to 400.');
-  await call('_expect_writes', { bucket, every_s: Math.ceil(Number(days) * DAY_S) });
+  await call('expect_writes', { bucket, every_s: Math.ceil(Number(days) * DAY_S) });
   await load();
 }
 

@@ -88,7 +88,7 @@ export const namesText = (names) => names.slice(0, NAMES_SHOWN_MAX).map((it) => 
  * @param {number} limit
  * @returns {Promise<Listing>}
  */
-export const listFirst = ({ bucket, key }, limit) => call('_list_objects', { bucket, prefix: key, delimiter: '', limit });
+export const listFirst = ({ bucket, key }, limit) => call('list_objects', { bucket, prefix: key, delimiter: '', limit });
 
 /**
  * Returns, for each path, its stored spelling and what is there. The board applies the rule of the drive and the command line.
@@ -104,7 +104,7 @@ export async function resolve(bucket, paths) {
   let isChecked = true;
   for (let first = 0; first < sorted.length; first += RESOLVED_PATHS_MAX) {
     /** @type {{paths: Found[], checked: boolean}} */
-    const page = await call('_resolve_paths', { bucket, paths: sorted.slice(first, first + RESOLVED_PATHS_MAX) });
+    const page = await call('resolve_paths', { bucket, paths: sorted.slice(first, first + RESOLVED_PATHS_MAX) });
     page.paths.forEach((it, at) => known.set(sorted[first + at], it));
     isChecked &&= page.checked;
   }
@@ -122,7 +122,7 @@ export async function* pagesOf({ bucket, key }, signal) {
   let after;
   do {
     /** @type {Listing} */
-    const page = await call('_list_objects', { bucket, prefix: key, delimiter: '', after, limit: LIST_ENTRIES_MAX });
+    const page = await call('list_objects', { bucket, prefix: key, delimiter: '', after, limit: LIST_ENTRIES_MAX });
     yield page.objects;
     after = page.next ?? undefined;
   } while (after !== undefined && !signal.aborted);

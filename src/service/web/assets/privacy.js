@@ -19,7 +19,7 @@ export function start(refresh) {
   findSwitch().addEventListener('click', () => {
     const on = !isOn;
     const change = async () => {
-      const state = await call('_set_private', { on });
+      const state = await call('set_private', { on });
       await refresh();
       return state;
     };

@@ -10,10 +10,10 @@ import { ask, edit } from './dialog.js';
 const EXAMPLES_MAX = 8;
 
 /** @returns {Promise<string[]>} The published prefixes, in order. */
-export const prefixes = async () => (await call('_get_published', {})).prefixes;
+export const prefixes = async () => (await call('get_published', {})).prefixes;
 
 /** @type {(prefix: string, isPublic: boolean) => Promise<void>} */
-const set = (prefix, isPublic) => call('_set_published', { prefix, public: isPublic }).then(load);
+const set = (prefix, isPublic) => call('set_published', { prefix, public: isPublic }).then(load);
 
 /** @param {string[]} [offered] The prefixes to choose from. Without them, the owner types one. */
 export function publish(offered) {
@@ -49,6 +49,6 @@ function rowOf(prefix) {
 export async function load() {
   byId('published-new').onclick = () => publish();
   /** @type {string[]} */
-  const all = (await poll('_get_published'))?.prefixes ?? [];
+  const all = (await poll('get_published'))?.prefixes ?? [];
   render(byId('published-rows'), all, () => all.map(rowOf));
 }

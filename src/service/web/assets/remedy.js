@@ -30,7 +30,7 @@ import * as space from './space.js';
  * @property {string} [explanation] The rest of the text.
  * @property {?string} [node] The id of the subject, if it is a member or is awaited.
  * @property {number} [cause] The index of the alert whose remedy comes first.
- * @property {{address?: string, join?: ?string, older?: string[], warning?: string, purchase?: string, kind?: string, secrets?: string[][], prefixes?: string[]}} [details] What the buttons need.
+ * @property {{address?: string, join?: ?string, purchase?: string, kind?: string, secrets?: string[][], prefixes?: string[]}} [details] What the buttons need.
  * @property {boolean} [hidden] The reader may not know the subject.
  */
 
@@ -42,7 +42,7 @@ const confirmed = (label, effect, work) => [`${label}…`, () => ask(`${label}?`
 
 /** @type {(report: string, label?: string, effect?: string) => Action} */
 const dismiss = (report, label = 'Dismiss', effect = 'The report ends.') => confirmed(label, `${effect} Nothing is deleted.`, async () => {
-  const { boards = [] } = await call('_check_data', { action: 'dismiss', report });
+  const { boards = [] } = await call('check_data', { action: 'dismiss', report });
   const silent = report !== 'update' && boards.find((/** @type {any} */ it) => it.reason);
   if (silent) throw new Failure(`${named(silent.name)} may still report it, because ${silent.reason}.`);
 });
@@ -51,7 +51,7 @@ const dismiss = (report, label = 'Dismiss', effect = 'The report ends.') => conf
 const remove = ({ node, subject }) => (node ? [[`Remove ${named(subject)}…`, () => key.forget({ hash: node, name: named(subject) })]] : []);
 
 /** @type {(alert: Alert) => Action[]} */
-const revoke = ({ subject: name }) => [show('access'), confirmed('Revoke', `The token ${name} stops working.`, () => call('_revoke_token', { name }))];
+const revoke = ({ subject: name }) => [show('access'), confirmed('Revoke', `The token ${name} stops working.`, () => call('revoke_token', { name }))];
 
 /** @param {string} bucket */
 function emptyTrash(bucket) {
@@ -94,14 +94,14 @@ const retire = (bucket) => ['Retire…', () => computers.retire(bucket)];
 
 /** @type {(alert: Alert) => Action[]} */
 const repairBackup = ({ subject: bucket, kind }) => [['Repair…', () => computers.repair(bucket)], show('backups'), retire(bucket),
-  ...kind === 'backup_overdue' ? [confirmed('Stop watching', `Nobody is told when backups to ${bucket} stop.`, () => call('_expect_writes', { bucket, every_s: 0 }))] : []];
+  ...kind === 'backup_overdue' ? [confirmed('Stop watching', `Nobody is told when backups to ${bucket} stop.`, () => call('expect_writes', { bucket, every_s: 0 }))] : []];
 
 /** @type {(alert: Alert) => Action[]} */
 const meetRing = ({ subject, details: { address, join } = {} }) => [
   ...join ? [/** @type {Action} */ (['Join them…', () => key.join(join)])] : [],
   [`Open ${named(subject)}`, () => location.assign(`http://${address}/presentation`)],
   ['One is for another home', () => router.go('sites')],
-  confirmed('Keep them apart', 'This ring no longer reports the other rings that it sees now. They share no data.', () => call('_keep_apart', {}))];
+  confirmed('Keep them apart', 'This ring no longer reports the other rings that it sees now. They share no data.', () => call('keep_apart', {}))];
 
 /** @type {(alert: Alert) => Action[]} */
 const makeRoom = (alert) => [largerDisk(alert), show('files'), ['Empty a trash…', chooseTrash], ...space.remedies()];
@@ -118,7 +118,7 @@ const REPLACEMENTS = {
   hook: [show('access')],
   device: [show('automations')],
   site: [show('sites')],
-  certificate: [confirmed('Remove the certificate', 'Programs that use its names stop working.', () => call('_remove_certificate', {}))],
+  certificate: [confirmed('Remove the certificate', 'Programs that use its names stop working.', () => call('remove_certificate', {}))],
 };
 
 /** @type {(alert: Alert) => Action[]} */
@@ -134,7 +134,7 @@ const REMEDIES = {
   reset_board: () => revocation.RESETS,
   join_rings: meetRing,
   continue_alone: () => [['Continue with this board…', failover.carryOn]],
-  continue_without_ring: () => [confirmed('Continue without the ring', 'This board serves only its own data, which may be out of date. With a new disk, it starts empty.', () => call('_check_data', { action: 'resume' }))],
+  continue_without_ring: () => [confirmed('Continue without the ring', 'This board serves only its own data, which may be out of date. With a new disk, it starts empty.', () => call('check_data', { action: 'resume' }))],
   change_address: () => [['Confirm or change the address…', failover.change]],
   repeat_update: () => [show('boards'), dismiss('update')],
   fix_disk: onBoard('Fix the disk…', (it) => machine.replaceDisk(it)),
@@ -144,7 +144,7 @@ const REMEDIES = {
   make_room: makeRoom,
   limit_trash: ({ subject }) => [['Empty its trash…', () => emptyTrash(subject)], ['Keep no trash there…', () => retention.keepNone(subject)]],
   check_files: () => [show('files'), dismiss('records')],
-  check_now: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('_check_data', { action: 'scrub' }))],
+  check_now: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('check_data', { action: 'scrub' }))],
   show_damaged: () => [['Show them', () => router.go('boards')], dismiss('files')],
   show_renamed: ({ subject }) => [['Show the files', () => router.go(`files/${subject}/`)], dismiss('renamed', 'Dismiss', 'All reports of renamed buckets and files end.')],
   undo_changes: ({ subject }) => [['Review and undo', () => router.go(`files/${subject}/`)]],

@@ -16,7 +16,7 @@ export const OWN_FILE = /^(?:(?:data\/[\da-f]{2}|index|keys|locks|snapshots)\/[\
  * @param {object} [past] The parameters of a listing of an earlier time.
  */
 export async function isRestic(bucket, folder = '', past = {}) {
-  const page = await call('_list_objects', { bucket, prefix: `${folder}keys/`, limit: 20, degraded: true, ...past }).catch(() => null);
+  const page = await call('list_objects', { bucket, prefix: `${folder}keys/`, limit: 20, degraded: true, ...past }).catch(() => null);
   return page?.objects.some((/** @type {{key: string}} */ it) => /keys\/[\da-f]{64}$/.test(it.key)) ?? false;
 }
 
@@ -26,7 +26,7 @@ export async function isRestic(bucket, folder = '', past = {}) {
  * @param {string} [folder]
  */
 export async function wasRestic(bucket, folder = '') {
-  const page = await call('_list_versions', { bucket, prefix: `${folder}keys/`, removed: true, limit: 20 }).catch(() => null);
+  const page = await call('list_versions', { bucket, prefix: `${folder}keys/`, removed: true, limit: 20 }).catch(() => null);
   return page?.versions.some((/** @type {{key: string}} */ it) => /keys\/[\da-f]{64}$/.test(it.key)) ?? false;
 }
 

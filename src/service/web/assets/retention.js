@@ -35,7 +35,7 @@ export const UNANSWERED = 'Much of this bucket has changed, and its trash may ho
 let state = null;
 
 export async function load() {
-  state = owner.storesFiles() ? await poll('_get_history') ?? state : null;
+  state = owner.storesFiles() ? await poll('get_history') ?? state : null;
 }
 
 /**
@@ -45,9 +45,9 @@ export async function load() {
  * @returns {Promise<{buckets: History[], changes: Hour[]}>}
  */
 export async function count(bucket, signal) {
-  if (owner.rules()) await call('_set_history', { bucket, now: true });
+  if (owner.rules()) await call('set_history', { bucket, now: true });
   for (;;) {
-    const result = await call('_get_history', { bucket });
+    const result = await call('get_history', { bucket });
     if (!result.buckets[0]?.counting || signal.aborted) return result;
     await new Promise((resolve) => { setTimeout(resolve, 300); });
   }
@@ -69,7 +69,7 @@ export const keepText = (seconds) => (seconds % DAY_S ? duration(seconds * 1000)
 export async function keepTime(bucket) {
   try {
     /** @type {History | undefined} */
-    let history = (await call('_get_history', { bucket })).buckets[0];
+    let history = (await call('get_history', { bucket })).buckets[0];
     // A trash covers the older files only after its first count.
     if (history?.keep_s && !history.protected) [history] = (await count(bucket, AbortSignal.timeout(FIRST_COUNT_MS_MAX))).buckets;
     return history?.keep_s && history.protected ? keepText(history.keep_s) : '';
@@ -114,7 +114,7 @@ export function configure(old, onChange) {
         await checkNoWarning(bucket);
         if (!await confirmShorter()) return;
       }
-      await call('_set_history', { bucket, keep_s: seconds, warn });
+      await call('set_history', { bucket, keep_s: seconds, warn });
       await onChange();
     },
   });
@@ -126,7 +126,7 @@ export const confirmShorter = () => choose('Keep them for a shorter time?', ['Ol
 export const keepNone = (bucket) => ask(`Keep no trash in ${bucket}?`,
   ['The files in its trash are dropped for good. From then on, a file that is removed or replaced there cannot be restored.'], 'Keep no trash', async () => {
     await checkNoWarning(bucket);
-    await call('_set_history', { bucket, keep_s: 0 });
+    await call('set_history', { bucket, keep_s: 0 });
   });
 
 /** @param {Author[]} authors */

@@ -10,7 +10,7 @@ import { ask, edit, reveal } from './dialog.js';
 const POLL_MS = 1000;
 
 /** @type {(dest?: string) => Promise<string | undefined>} Returns why the board has not left. */
-const faultOf = async (dest) => (await poll('_get_erasure', dest))?.progress.fault;
+const faultOf = async (dest) => (await poll('get_erasure', dest))?.progress.fault;
 
 /**
  * Asks which board to retire.
@@ -36,7 +36,7 @@ async function confirmRetirement(board, self) {
   const fault = await faultOf(dest);
   ask(`Retire ${called(board)}?`, [...fault ? [`The last attempt has failed: ${fault}.`] : [], 'The other boards first check their data, which can take hours. The board then hands over what they lack, and leaves the ring. If they have no room for that, it stays.',
     'With two boards left, your files have two replicas. With one, they have only one. A phone or another program that uses this board’s address needs that of another.'], 'Retire', async () => {
-    await call('_retire_board', {}, dest);
+    await call('retire_board', {}, dest);
     setTimeout(() => follow(board, dest));
   });
 }

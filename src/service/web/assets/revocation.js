@@ -21,7 +21,7 @@ export function start() {
 
 async function load() {
   /** @type {{id: string, name: ?string, state: string}[]} */
-  const nodes = (owner.rules() && (await poll('_get_former_nodes'))?.nodes) || [];
+  const nodes = (owner.rules() && (await poll('get_former_nodes'))?.nodes) || [];
   byId('former').hidden = nodes.length === 0;
   render(byId('former-list'), nodes, () => nodes.map(({ id: hash, name, state }) => make('div', { class: 'head' },
     make('p', {}, `${called({ hash, name })} (${hash.slice(0, 8)}): ${state}`),
@@ -51,7 +51,7 @@ export function keep(secrets, onKept) {
   /** @param {string[]} ids */
   const work = async (ids) => {
     if (ids.length === 0) throw new Failure('Choose one first.');
-    for (const secret of ids) await call('_keep_credential', { secret });
+    for (const secret of ids) await call('keep_credential', { secret });
     await onKept?.();
   };
   const [[id, name]] = secrets;
@@ -83,6 +83,6 @@ export const RESETS = [
     'Do this only if the other boards are gone, or if you take this one to another network. It keeps your password and its data, which may be out of date.',
     `${DROPPED} If no other board has your automations, save them first. Backups to this board fail until you set them up again.`,
     `It answers for roundel.local only once the old ring has been off for an hour. Until then, open this page by the board’s IP address. ${NEW_CERTIFICATE}`,
-  ], 'Start', () => call('_start_new_ring', {}))],
+  ], 'Start', () => call('start_new_ring', {}))],
   ['Erase…', () => confirmErasure()],
 ];

@@ -85,8 +85,8 @@ export async function plan(file, own) {
   return steps;
 }
 
-/** @param {Board} board One of an earlier release does not tell. */
-const lacksKey = ({ hash }) => insist('_get_machine', {}, hash).then((it) => it?.software?.has_update_key === false, (error) => {
+/** @param {Board} board */
+const lacksKey = ({ hash }) => insist('get_machine', {}, hash).then((it) => it?.software?.has_update_key === false, (error) => {
   if (isTransient(error)) throw error;
   return false;
 });

@@ -27,8 +27,8 @@ export const exposedSheetKeys = (backup) => backup?.keys.filter((it) => it.expos
  * @param {import('./inventory.js').Backup | undefined} backup
  */
 async function confirmSheet(bucket, backup) {
-  await call('_confirm_sheet', { bucket });
-  for (const { access_key } of exposedSheetKeys(backup)) await call('_remove_s3_key', { access_key });
+  await call('confirm_sheet', { bucket });
+  for (const { access_key } of exposedSheetKeys(backup)) await call('remove_s3_key', { access_key });
 }
 
 /** @param {string} bucket */

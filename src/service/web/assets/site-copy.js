@@ -25,7 +25,7 @@ export const shareText = (share) => ({ [EVERYTHING]: 'Everything', [KEYS]: 'Keys
  * @param {Site} site
  */
 export async function shareRing({ name, shares_ring: isShared, left_out: leftOut }) {
-  const [{ buckets }, { kept_buckets: copies }, backups] = await Promise.all([call('_list_objects', {}), call('_get_sites', {}), inventory.list()]);
+  const [{ buckets }, { kept_buckets: copies }, backups] = await Promise.all([call('list_objects', {}), call('get_sites', {}), inventory.list()]);
   /** @type {string[]} */
   const shares = [...new Set([...buckets.map((/** @type {{name: string}} */ it) => it.name).filter((/** @type {string} */ it) => !copies.includes(it)), ...leftOut, KEYS])];
   /** @param {string} share */
@@ -36,7 +36,7 @@ export async function shareRing({ name, shares_ring: isShared, left_out: leftOut
     fields: [{ name: 'shares', type: 'set', value: shares.filter((it) => !leftOut.includes(it)),
       label: `${name} gets these, and all that you add later. It can change nothing here.${isShared ? ' What you leave out now stays there until its owner accepts that.' : ''}`,
       options: shares.map((it) => [it, `${shareText(it)}: ${isEncrypted(it) ? 'locked by its password' : `${name} can read this`}`]) }],
-    submit: (values) => call('_set_site', { name, share: EVERYTHING, leave_out: shares.filter((it) => !values.shares.includes(it)) }),
+    submit: (values) => call('set_site', { name, share: EVERYTHING, leave_out: shares.filter((it) => !values.shares.includes(it)) }),
   });
 }
 
@@ -45,7 +45,7 @@ export async function shareRing({ name, shares_ring: isShared, left_out: leftOut
  * @param {string} unshare
  */
 export const withdraw = (name, unshare) => ask(unshare === EVERYTHING ? `Stop copying to ${name}?` : `Stop sharing ${shareText(unshare)}?`,
-  [`${name} keeps what it has copied, but gets no more changes.`], 'Stop', () => call('_set_site', { name, unshare }));
+  [`${name} keeps what it has copied, but gets no more changes.`], 'Stop', () => call('set_site', { name, unshare }));
 
 /**
  * Starts a copy, or changes `copy`. A single share is offered by a ring that does not share everything.
@@ -65,7 +65,7 @@ export function keep(site, share, copy) {
     async submit({ max, days }) {
       const limits = { max_bytes: Math.round(positive(max, 'the size limit') * GIGABYTE), keep_days: Math.round(positive(days, 'the days')) };
       if (copy && limits.keep_days < copy.keep_days && !await confirmShorter()) return;
-      await call('_set_copy', { site, share, ...limits, history: copy ? undefined : true });
+      await call('set_copy', { site, share, ...limits, history: copy ? undefined : true });
     },
   });
 }
@@ -77,16 +77,16 @@ export function keep(site, share, copy) {
 export const acceptRemovals = (site, { share, keep_days: days, held_parts: parts = [share] }) => ask('Accept the removals?', [
   `Much of ${parts.map(shareText).join(', ')} was removed, replaced or left out at ${site}. Ask its owner first: malware or a mistake looks the same.`,
   `The earlier files are then deleted after ${duration(days * 86400000)}.`,
-], 'Accept removals', () => call('_set_copy', { site, share, accept_removals: true }), ['This is normal…', () => ask('Is this normal?', [
+], 'Accept removals', () => call('set_copy', { site, share, accept_removals: true }), ['This is normal…', () => ask('Is this normal?', [
   'This accepts the change, and all later ones like it. Choose it for a program that replaces its files regularly. A clearly larger change is still reported.',
-], 'This is normal', () => call('_set_copy', { site, share, normal: true }))]);
+], 'This is normal', () => call('set_copy', { site, share, normal: true }))]);
 
 /**
  * @param {string} site
  * @param {Copy} copy
  */
 export const stop = (site, { share, restore: isRestore }) => ask(`Stop ${isRestore ? 'restoring' : 'copying'} ${share === EVERYTHING ? `from ${site}` : shareText(share)}?`,
-  ['What has arrived stays here, but is no longer updated.'], 'Stop', () => call(isRestore ? '_restore_copy' : '_set_copy', { site, share, stop: true }));
+  ['What has arrived stays here, but is no longer updated.'], 'Stop', () => call(isRestore ? 'restore_copy' : 'set_copy', { site, share, stop: true }));
 
 /**
  * @param {string} site
@@ -96,7 +96,7 @@ export function restoreRing(site, { held, held_parts: parts = [], earlier_ring: 
   const title = `Restore everything from ${site}`;
   const text = `Nothing here is replaced: a bucket that has files gets its copy beside it, as NAME-restored.${isEarlier ? ' The off-site copy then goes on by itself.' : ''}`;
   /** @param {boolean} [isBefore] */
-  const start = (isBefore) => call('_restore_copy', { site, share: EVERYTHING, before_change: isBefore });
+  const start = (isBefore) => call('restore_copy', { site, share: EVERYTHING, before_change: isBefore });
   if (!held) return ask(`${title}?`, [isEarlier ? 'This brings back your backups, files, keys and settings.' : 'This brings back the buckets that this ring lacks.', text], 'Restore', () => start());
   return edit({
     title,
@@ -117,7 +117,7 @@ export function restoreOne({ name: site, remote_copies: copies }) {
       { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.' },
       { name: 'time', label: 'As it was at', type: 'datetime-local', isOptional: true, hint: 'If empty, the latest copy.' },
       { name: 'partial', label: 'Take what is left, if that time has partly expired', type: 'checkbox', when: ({ time }) => time !== '' }],
-    submit: ({ share, to, time, partial }) => call('_restore_copy', {
+    submit: ({ share, to, time, partial }) => call('restore_copy', {
       site, share, to: to.trim() || undefined, ...(time ? { as_of: new Date(time).getTime(), partial } : {}),
     }),
   });

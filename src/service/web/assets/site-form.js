@@ -112,7 +112,7 @@ export function invite({ port, sites }, site) {
         throw new Failure('A site has this name already. Choose another, or use “Pair again” beside that site.');
       }
       const way = through ? { through } : { reach: listOf(reach), map_port: isMapped, nearby: isNearby };
-      const made = await call('_invite_site', { name: name.trim(), ...way, as: as.trim() || undefined });
+      const made = await call('invite_site', { name: name.trim(), ...way, as: as.trim() || undefined });
       reveal(`Invitation for ${made.name}`, [
         `Copy it now, and send it privately. It works once, within ${duration(made.expires_s * 1000)}.`,
         copyable(made.invitation),
@@ -132,7 +132,7 @@ export function add(site) {
       { name: 'name', label: 'Your name for the other ring', spelling: 'bucket', value: site?.name, isFixed: Boolean(site), isOptional: true,
         hint: site ? 'The ring that made the invitation gets this site’s rights, and can read its copies.'
           : 'If empty, the name in the invitation. For the new ring of a site that you know, choose “Pair again” beside that site instead.' }],
-    submit: ({ invitation, name }) => call('_add_site', { invitation, name: name.trim() || undefined }),
+    submit: ({ invitation, name }) => call('add_site', { invitation, name: name.trim() || undefined }),
   });
 }
 
@@ -151,13 +151,13 @@ export function configure(site) {
       { name: 'carry', label: 'ZRE groups whose shouts cross the link', value: site.carry.join(', '), isOptional: true,
         hint: 'Separated by commas. Both sides must name a group.' },
       { name: 'serve', label: 'Let it meet its own sites through this ring', type: 'checkbox', value: site.serve }],
-    submit: ({ allow, rate, reach, carry, serve, isMapped }) => call('_set_site', {
+    submit: ({ allow, rate, reach, carry, serve, isMapped }) => call('set_site', {
       map_port: site.invited && !site.through ? isMapped : undefined,
       name, allow, serve, rate_kib: rate.trim() ? Math.ceil(positive(rate, 'the rate')) : 0, reach: canDial ? listOf(reach) : undefined,
       // A group that was set elsewhere may have a comma in its name.
       carry: carry === site.carry.join(', ') ? undefined : listOf(carry),
     }),
     remove: () => ask(`Remove ${name}?`, ['The link ends, and neither side’s copies are updated any more. They stay, as ordinary buckets.'],
-      'Remove', () => call('_remove_site', { name })),
+      'Remove', () => call('remove_site', { name })),
   });
 }

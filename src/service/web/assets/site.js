@@ -47,7 +47,7 @@ export async function load() {
   requested += 1;
   const mine = requested;
   try {
-    const next = await call('_get_sites', {});
+    const next = await call('get_sites', {});
     if (mine < answered || next.restricted) return;
     state = next;
     show();
@@ -208,7 +208,7 @@ function incoming({ name, offered, copies, offers_ring: offersRing, ring_copy: w
  * @param {object} params
  */
 function change(site, { share, restore }, params) {
-  return call(restore ? '_restore_copy' : '_set_copy', { site, share, ...params }).then(load, (error) => report('site-fault', error.message));
+  return call(restore ? 'restore_copy' : 'set_copy', { site, share, ...params }).then(load, (error) => report('site-fault', error.message));
 }
 
 /**

@@ -26,7 +26,7 @@ export const linesOf = (board, { age, is_old: isOld, has_update_key: hasKey }, i
 ];
 
 /** @param {Board} board */
-const saveReport = (board) => call('_get_boot_report', {}, board.hash).then(
+const saveReport = (board) => call('get_boot_report', {}, board.hash).then(
   ({ text }) => download('boot-report.txt', new Blob([text])), (error) => reveal('Boot report', [error.message]));
 
 /** @param {Board} board */
@@ -40,10 +40,10 @@ function askForKey(board) {
     async submit({ key, code }) {
       const text = await key.slice(0, 4096).text();
       if (text.includes('PRIVATE KEY')) throw new Failure('That is a private key, and was not sent. Choose update.pub.');
-      await call('_set_update_key', { key: text, code }, board.hash);
+      await call('set_update_key', { key: text, code }, board.hash);
       for (let second = 0; second < CHECK_S; second += 1) {
         await new Promise((resolve) => { setTimeout(resolve, 1000); });
-        if ((await poll('_get_machine', board.hash))?.software.has_update_key) return;
+        if ((await poll('get_machine', board.hash))?.software.has_update_key) return;
       }
       throw new Failure('The code is not that of this board, or the key is damaged. Check both, and try again.');
     },

@@ -43,7 +43,7 @@ export function start(showVerdict) {
 
 export async function load() {
   /** @type {?FileState} */
-  const answer = await poll('_get_file_state');
+  const answer = await poll('get_file_state');
   if (answer === null) return;
   isKnown = true;
   isLagging = answer.bytes > (state?.bytes ?? Infinity);
@@ -85,7 +85,7 @@ function describeRoom({ room_bytes: room, writable_bytes: writable, limited_by: 
 }
 
 /** @param {number} replicas */
-const wantReplicas = (replicas) => call('_check_data', { action: 'file_replicas', replicas }).then(load);
+const wantReplicas = (replicas) => call('check_data', { action: 'file_replicas', replicas }).then(load);
 const acceptTwo = () => ask('Accept two replicas for files?', ['Files for which only two boards have room are kept on those two. '
   + 'They survive the loss of one of those, but not of both. Keys keep three replicas.'], 'Accept', () => wantReplicas(2));
 
@@ -108,7 +108,7 @@ export function remedies() {
 }
 
 const dropUploads = () => ask('Drop unfinished uploads?', ['A program that is uploading a large file right now must start again. '
-  + 'Stored files stay as they are.'], 'Drop', () => call('_drop_uploads', {}).then(load));
+  + 'Stored files stay as they are.'], 'Drop', () => call('drop_uploads', {}).then(load));
 
 function show() {
   const now = state;

@@ -31,7 +31,7 @@ export function start() {
 }
 
 export async function load() {
-  [listing, data, sites, backups] = await Promise.all([poll('_list_objects'), dataState(), poll('_get_sites'), owner.rules() ? inventory.polled().then((it) => it ?? backups) : null]);
+  [listing, data, sites, backups] = await Promise.all([poll('list_objects'), dataState(), poll('get_sites'), owner.rules() ? inventory.polled().then((it) => it ?? backups) : null]);
   show();
 }
 

@@ -41,7 +41,7 @@ async function sum(bucket) {
   let page;
   try {
     do {
-      page = await call('_sum_objects', { bucket, after: page?.next });
+      page = await call('sum_objects', { bucket, after: page?.next });
       total.files += page.files;
       total.bytes += page.bytes;
       total.writtenMs = Math.max(total.writtenMs, page.written_ms);

@@ -48,7 +48,7 @@ export async function send({ bucket, key, mayReplace }, file, signal, onSent, on
   const [taken, url] = [new AbortController(), urlOf({ bucket, key })];
   // A conditional write would need the strong keys, which one board of two may lack.
   const checkName = async () => {
-    const page = mayReplace ? null : await call('_list_objects', { bucket, prefix: key, delimiter: '', limit: 1, degraded: true }).catch(() => null);
+    const page = mayReplace ? null : await call('list_objects', { bucket, prefix: key, delimiter: '', limit: 1, degraded: true }).catch(() => null);
     const found = page?.objects.find((/** @type {any} */ it) => it.key === key);
     // With this size and date, it is the result of an own attempt.
     if (found && (found.size !== file.size || found.modified_ms !== Math.max(0, file.lastModified))) taken.abort();

@@ -63,7 +63,7 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
   if (await wasBackup(place, timeMs, isPartial)) return restoreBackup(place, params, signal, report);
   const next = history?.warnings.filter((it) => it.time_ms >= (timeMs ?? 0))[1];
   let by = '';
-  const plan = await repeat('_undo_objects', { ...params, count: true }, signal, (_, text) => { by = text; });
+  const plan = await repeat('undo_objects', { ...params, count: true }, signal, (_, text) => { by = text; });
   const { restored, reverted, newer } = plan;
   const other = newer && !isPartial ? WITH_REMOVAL : (plan.renamed + plan.temporary && WITH_ALL) || undefined;
   if (restored + reverted === 0 && !other) return [plan.blocked ? 'Nothing was restored.' : timeMs ? 'Nothing has changed here since then.' : 'Nothing was removed here.', ...leftOut(plan)].join(' ');
@@ -78,12 +78,12 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
     : await choose(`Restore ${titleOf(place)}?`, [...texts.filter(Boolean).map(String), ...leftOut(plan)], 'Restore', other));
   if (!answer) return '';
   const describe = (/** @type {Sums} */ it) => `${many(it.restored + it.reverted, 'file')} restored`;
-  const done = await repeat('_undo_objects', { ...params, all: answer === WITH_ALL, remove_new: answer === WITH_REMOVAL }, signal, (it) => report(`${describe(it)} …`));
+  const done = await repeat('undo_objects', { ...params, all: answer === WITH_ALL, remove_new: answer === WITH_REMOVAL }, signal, (it) => report(`${describe(it)} …`));
   return [`${signal.aborted ? 'Cancelled: ' : ''}${describe(done)}${by && `, which undoes the changes${by}`}.`, ...isSafe && done.reverted ? [KEPT] : [], ...leftOut(done)].join(' ');
 });
 
 /** @type {(bucket: string, version: {key: string, version: string}) => Promise<unknown>} */
-export const restoreVersion = (bucket, { key, version }) => call('_copy_object', { bucket, key, version, to: `${bucket}/${key}` });
+export const restoreVersion = (bucket, { key, version }) => call('copy_object', { bucket, key, version, to: `${bucket}/${key}` });
 
 /**
  * Takes back the removal or replacement of exactly these files. An undo of their folder would also bring back earlier ones.
@@ -93,10 +93,10 @@ export const restoreVersion = (bucket, { key, version }) => call('_copy_object',
 export const takeBack = (bucket, changes) => run(`Restore in ${bucket}`, async ({ signal, report }) => {
   let done = 0;
   // The bucket may have been removed with its files.
-  await call('_set_bucket', { bucket });
+  await call('set_bucket', { bucket });
   await each(changes, 4, signal, async ({ key, size }) => {
     /** @type {{versions: {key: string, version: string, current: boolean, size: ?number}[]}} The change, perhaps a removal, and the wanted one. */
-    const { versions } = await call('_list_versions', { bucket, key, limit: 3 });
+    const { versions } = await call('list_versions', { bucket, key, limit: 3 });
     if (versions.length > 0 && versions[0].size !== size) throw new Failure(`${titleOf({ bucket, key })} has changed again, and stays as it is. See its Versions.`);
     const last = versions.find((it) => !it.current && it.size !== null);
     if (!last) throw new Failure(`${titleOf({ bucket, key })} is no longer in the trash.`);
@@ -127,11 +127,11 @@ async function restoreBackup(place, params, signal, report) {
   const since = params.as_of ? ` since ${moment(params.as_of)}` : '';
   const texts = [`This brings back the parts of the backup that were removed or overwritten${since}. Nothing is removed, so newer days stay.`, retention.finality()];
   if (!await retention.keepTime(place.bucket) && !await choose(`Undo the damage to ${titleOf(place)}?`, texts, 'Undo')) return '';
-  const done = await repeat('_undo_objects', params, signal, (it) => report(`${many(it.restored + it.reverted, 'part')} …`));
+  const done = await repeat('undo_objects', params, signal, (it) => report(`${many(it.restored + it.reverted, 'part')} …`));
   const later = params.as_of && done.later ? await restoreLaterParts(place, params.as_of, signal) : 0;
   const parts = done.restored + done.reverted + later;
   // The trash offers to drop an attacker's files only if the undo is the last change.
-  if (await removeForeign(place, params.as_of ?? Infinity, signal) || later) await repeat('_undo_objects', params, signal);
+  if (await removeForeign(place, params.as_of ?? Infinity, signal) || later) await repeat('undo_objects', params, signal);
   return parts ? `${signal.aborted ? 'Cancelled: ' : ''}${many(parts, 'part')} came back, and newer days stay. Open the backup, and check your files.` : `No part was removed or overwritten${since}.`;
 }
 
@@ -150,7 +150,7 @@ async function restoreLaterParts({ bucket, key: prefix }, sinceMs, signal) {
   let after;
   do {
     /** @type {{versions: Version[], next: ?string}} */
-    const page = await call('_list_versions', { bucket, prefix, after });
+    const page = await call('list_versions', { bucket, prefix, after });
     for (const it of page.versions.filter(({ key }) => OWN_FILE.test(key.slice(prefix.length)) && !/(^|\/)locks\/|report\.txt$/.test(key))) {
       const known = parts.get(it.key) ?? { etag: null };
       parts.set(it.key, { etag: it.current ? it.etag : known.etag, first: it.etag ? it : known.first });
@@ -179,7 +179,7 @@ async function removeForeign(place, sinceMs, signal) {
   if (keys.length === 0 || signal.aborted) return false;
   const texts = [`Files that are no part of the backup were added since then, such as ${keyText(keys[0], 60)}. After an attack, remove them. Cancel keeps them.`];
   if (!await choose(`Remove ${many(keys.length, 'other file')}?`, texts, 'Remove')) return false;
-  await each(keys, 4, signal, (key) => call('_remove_object', { ...place, key: place.key + key }));
+  await each(keys, 4, signal, (key) => call('remove_object', { ...place, key: place.key + key }));
   return true;
 }
 
@@ -189,7 +189,7 @@ async function removeForeign(place, sinceMs, signal) {
  * @param {number} afterMs
  */
 async function chooseCulprits(bucket, afterMs) {
-  const suspects = await call('_purge_history', { bucket, written_after: afterMs, count: true }).then(() => null, (error) => error.data?.by);
+  const suspects = await call('purge_history', { bucket, written_after: afterMs, count: true }).then(() => null, (error) => error.data?.by);
   return suspects ? chooseAmong(suspects) : undefined;
 }
 
@@ -217,7 +217,7 @@ export const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({
   if (culprits === '') return 'Nothing was dropped.';
   const walk = async (/** @type {object} */ more) => {
     let by = '';
-    const sums = await repeat('_purge_history', { bucket, written_after: afterMs, by: culprits, force: isRisky, ...more }, signal, (_, text) => { by = text; });
+    const sums = await repeat('purge_history', { bucket, written_after: afterMs, by: culprits, force: isRisky, ...more }, signal, (_, text) => { by = text; });
     return `${many(sums.versions, 'old version')} (${bytes(sums.bytes)})${by}`;
   };
   const [amount, other] = [await walk({ count: true }), history.numbered && !afterMs ? 'Remove those too' : undefined];

@@ -29,7 +29,7 @@ const WORDS = { healthy: 'Healthy', degraded: 'Degraded', needs_you: 'Needs you'
  * @returns {Promise<Health>}
  */
 export async function complete(health) {
-  return (owner.writes() && health.alerts.some((it) => it.hidden) && await poll('_get_health')) || health;
+  return (owner.writes() && health.alerts.some((it) => it.hidden) && await poll('get_health')) || health;
 }
 
 /**

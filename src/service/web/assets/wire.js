@@ -23,7 +23,7 @@ export async function callText(method, params, dest, isDry) {
   const body = `{"jsonrpc":"2.0","id":${number},"method":"${method}","params":${text}${to}${isDry ? ',"dry":true' : ''}}`;
   let answer;
   try {
-    const response = await post('/rpc', body, method === '_add_site' ? PAIRING_TIME_MAX_MS : TIME_MAX_MS);
+    const response = await post('/rpc', body, method === 'add_site' ? PAIRING_TIME_MAX_MS : TIME_MAX_MS);
     answer = await response.text();
   } catch {
     throw new Failure('This board does not answer. The page reconnects by itself; '

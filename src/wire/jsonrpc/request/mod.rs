@@ -158,8 +158,7 @@ pub struct Request<'a> {
     pub hops: u8,
     /// The caller's scope, as the forwarding board determined it. Never accepted from a client.
     pub granted: Option<Scope>,
-    /// The source that scripts are charged to, as the forwarding board determined it. Since
-    /// protocol 5.
+    /// The source that scripts are charged to, as the forwarding board determined it.
     pub origin: Option<Cow<'a, str>>,
     /// A JavaScript expression. The request runs only if it is true.
     pub cond: Option<Cow<'a, str>>,

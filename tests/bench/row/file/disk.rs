@@ -180,7 +180,7 @@ fn run_return(context: &Context) -> Result<Vec<Figure>, Fault> {
 fn wait_until_replicated(lab: &Lab, nodes: &[Node], bytes: u64) {
     let blocks = lab.directory().join("data3/store/large");
     let replicated = wait::poll(REPLICATION_TIME_MAX, POLL, || {
-        let state = nodes[2].call("_get_file_state", json!({}));
+        let state = nodes[2].call("get_file_state", json!({}));
         let is_whole = (state.as_ref()).is_ok_and(|state| state["under_replicated_bytes"] == 0);
         // A short last block is in the database.
         let has_blocks = disk_bytes(&blocks) + PLAIN_FILE_BYTES / 8 >= bytes;

@@ -83,9 +83,9 @@ fn pass(cluster: &Cluster) -> Result<Value, Fault> {
         cluster.addresses[0],
         json!({"bucket": BUCKET, "keep_s": 86_400}),
     );
-    call_method(board, "_set_history", &keep)?;
+    call_method(board, "set_history", &keep)?;
     wait::poll(TIME_MAX, POLL, || {
-        let state = call_method(board, "_get_history", &json!({}))?["buckets"][0].take();
+        let state = call_method(board, "get_history", &json!({}))?["buckets"][0].take();
         match state["counting"] == false && state["error"].is_null() {
             true => Ok(state),
             false => Err(Fault::new(format!("the pass has not ended: {state}"))),
@@ -198,7 +198,7 @@ fn run_attack(context: &Context) -> Result<Vec<Figure>, Fault> {
     let (start, mut params) = (Instant::now(), json!({"bucket": BUCKET, "as_of": time_ms}));
     for _ in 0..FILES {
         params["after"] =
-            call_method(cluster.addresses[0], "_undo_objects", &params)?["next"].take();
+            call_method(cluster.addresses[0], "undo_objects", &params)?["next"].take();
         if params["after"].is_null() {
             break;
         }

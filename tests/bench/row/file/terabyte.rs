@@ -190,7 +190,7 @@ fn store_all(
 
 /// Returns the bytes of files on the board that has most.
 fn stored_bytes(ring: &Ring) -> Result<u64, Fault> {
-    let ask = || call_method(ring.addresses[0], "_get_file_state", &json!({}));
+    let ask = || call_method(ring.addresses[0], "get_file_state", &json!({}));
     let state = wait::poll(TIME_MAX, POLL, ask)?;
     (state["bytes"].as_u64()).ok_or_else(|| Fault::new(format!("no bytes in {state}")))
 }

@@ -2,8 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use roundel::s3::wire::{Authorization, Head, date};
 use roundel::security::sigv4::{Chain, Signer};
-use roundel::wire::s3::{Authorization, Head, date};
 use roundel_test_support::daemon::Daemon;
 use serde_json::{Value, json};
 

@@ -26,11 +26,9 @@ impl<R: Ring> Pass<'_, R> {
             Err(ObjectError::History(HistoryError::Off(_))) => return Ok(0),
             history => history?,
         };
-        // An older source can fetch only the bucket of old objects.
         self.skips_old = history
             .settings
-            .is_some_and(|settings| settings.is_copy && settings.keep_s > 0)
-            && self.host.has_history();
+            .is_some_and(|settings| settings.is_copy && settings.keep_s > 0);
         if !is_held
             && history
                 .totals

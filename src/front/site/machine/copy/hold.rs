@@ -20,7 +20,6 @@ use super::{Pass, Stop};
 use crate::machine::complete;
 
 /// The days of running time after which a hold ends as if the keeper had accepted the change.
-#[doc(hidden)]
 pub const HOLD_DAYS: u64 = 180;
 
 /// The record of the last hold. `CopyState::held_cost` says whether it is in force.
@@ -46,7 +45,6 @@ impl Stored for Normal {}
 ///
 /// # Errors
 /// If too few boards answer.
-#[doc(hidden)]
 pub async fn set_normal<R: Ring>(
     objects: &Objects<R>,
     bucket: &BucketName,

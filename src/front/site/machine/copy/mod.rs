@@ -41,7 +41,6 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 
-#[doc(hidden)]
 pub use hold::{HOLD_DAYS, set_normal};
 pub use state::CopyState;
 
@@ -73,26 +72,17 @@ pub trait Host: Send + Sync {
     /// Publishes the progress.
     fn report(&self, status: &CopyStatus);
 
-    /// Returns whether the other site can restore from a history.
-    #[doc(hidden)]
-    fn has_history(&self) -> bool {
-        false
-    }
-
     /// Publishes a new warning of the copy's history.
-    #[doc(hidden)]
     fn warn(&self, _bucket: &BucketName, _warning: &Warning) {}
 
     /// Returns the buckets that share the copy's limit and their content, its own included.
     /// Without any, each object of the copy travels and counts.
-    #[doc(hidden)]
     fn buckets(&self) -> Vec<BucketName> {
         Vec::new()
     }
 
     /// Returns whether other copies have yet to find out what they lack. They go first, so that
     /// the owner learns the whole size at once.
-    #[doc(hidden)]
     fn has_unmeasured_copies(&self) -> bool {
         false
     }
@@ -251,7 +241,7 @@ pub async fn run<R: Ring>(
         Err(Stop::Closed) => Outcome::Failed,
         Err(Stop::Problem(problem)) => {
             // Nothing announces the return of the source's other board.
-            let is_passing = problem.is_passing() || problem == CopyProblem::outdated_source();
+            let is_passing = problem.is_passing() || problem == CopyProblem::SourceOutdated;
             // Owners are not told of a passing problem, so it must not take the place of a hold.
             if !(problem.is_passing() && matches!(pass.status.problem, Some(CopyProblem::Held(_))))
             {
@@ -294,7 +284,7 @@ impl<R: Ring> Pass<'_, R> {
         let old_cost = old_cost.saturating_add(Box::pin(self.tidy_history(keeps_all)).await?);
         self.status.problem = held
             .map(CopyProblem::Held)
-            .or_else(|| keeps_all.then(CopyProblem::outdated_source));
+            .or_else(|| keeps_all.then_some(CopyProblem::SourceOutdated));
         self.host.report(&self.status);
         if self.status.lacking > 0 && self.host.has_unmeasured_copies() {
             return Ok(Outcome::More);
@@ -309,10 +299,10 @@ impl<R: Ring> Pass<'_, R> {
                 if !self.remove_all(&difference).await? {
                     return Ok(Outcome::More);
                 }
-                if problem.large_key().is_some() || difference.replaced.objects == 0 {
+                if matches!(problem, CopyProblem::TooLarge(_)) || difference.replaced.objects == 0 {
                     self.use_up_acceptance().await?;
                 }
-                if problem.large_key().is_some() {
+                if matches!(problem, CopyProblem::TooLarge(_)) {
                     // The copy has all that it can take, and must be restorable as such.
                     Box::pin(self.record_complete()).await?;
                 }
@@ -328,7 +318,7 @@ impl<R: Ring> Pass<'_, R> {
                 Err(CopyProblem::Held(count).into())
             }
             (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
-            (Ok(_), None) if keeps_all => Err(CopyProblem::outdated_source().into()),
+            (Ok(_), None) if keeps_all => Err(CopyProblem::SourceOutdated.into()),
             (Ok(_), None) => self.finish(difference, used).await,
         }
     }
@@ -414,5 +404,5 @@ impl<R: Ring> Pass<'_, R> {
 
 fn lacks_room(problem: &CopyProblem) -> bool {
     matches!(problem, CopyProblem::LimitReached | CopyProblem::DiskFull)
-        || problem.large_key().is_some()
+        || matches!(problem, CopyProblem::TooLarge(_))
 }

@@ -67,7 +67,9 @@ pub enum LinkError {
     #[error("the other site sent {0}")]
     Unexpected(&'static str),
     /// The two sides have no common version.
-    #[error("the other site runs an incompatible release")]
+    #[error(
+        "the two sites are more than one release apart; update the older one, from 0.1.0 to 0.2.0 first"
+    )]
     Version,
     /// Nothing has arrived for too long.
     #[error("the other site has stopped answering")]

@@ -154,7 +154,7 @@ impl Integrity {
         let (ledger, ring) = (&self.ledger, cx.ring_id().map(RingTag::of));
         let origin = ledger.origin.as_ref().map(|it| RingTag::of(it.ring));
         let is_outside = match ledger.undecided? {
-            _ if cx.is_partial() || !cx.imports_data() => false,
+            _ if cx.is_partial() => false,
             AsideReason::Yielded(_) => true,
             // The owner has not asked for these records to be copied.
             AsideReason::Moved => false,

@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns a ring in which board 1 has restarted so often, and `writer` has then stored a file.
 fn ring_with_file(boards: usize, restarts: usize, writer: usize) -> (World, Version) {
-    let mut world = formed_with(boards, 0, None);
+    let mut world = formed_with(boards, 0);
     for _ in 0..restarts {
         terminate(&mut world, 1);
         world.start(1);

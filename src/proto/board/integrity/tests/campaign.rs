@@ -165,8 +165,7 @@ impl Run {
             Fault::Leave => {
                 let left =
                     world.request_within(board, Call::Leave(LeaveMode::Orderly), SECOND * 200);
-                // An older release verifies nothing, and the command says so.
-                if left.is_ok() && world.nodes.iter().all(|it| !it.lacks_reports) {
+                if left.is_ok() {
                     assert_eq!(
                         self.missing(Some(board)),
                         [],
@@ -210,8 +209,7 @@ impl Run {
     }
 
     fn check_unplug(&mut self) {
-        let has_older = self.world.nodes.iter().any(|it| it.lacks_reports);
-        for at in self.running().into_iter().filter(|_| !has_older) {
+        for at in self.running() {
             survey(&mut self.world, at, Action::Probe);
             if self.world.overview(at).health.risk.is_none() {
                 let mut missing = self.missing(Some(at));
@@ -341,11 +339,8 @@ fn run(seed: u64) {
     use Fault::*;
     let mut rng = seeded([7; 32], seed);
     let boards = [2, 3, 2, 3, 2, 1, 2, 3, 2, 4][seed as usize % 10];
-    let (first, older) = (
-        rng.random_range(0..40),
-        (seed % 7 == 6).then_some(boards - 1),
-    );
-    let world = formed_with(boards, first, older);
+    let first = rng.random_range(0..40);
+    let world = formed_with(boards, first);
     let mut run = Run {
         images: vec![MemoryStore::default(); boards],
         ring: world.board(0).cx.roster.as_ref().unwrap().cluster().id,
@@ -380,10 +375,7 @@ fn run(seed: u64) {
             BadBit, BadBit, OldImage, BadBlock, BlankCard, Offline, CutOff, Terminate, Terminate,
             Leave, DeadDisk,
         ]);
-        // After these, an older release erases its records. The driver does not imitate that.
-        let is_hidden =
-            older == Some(board) && matches!(fault, BadBit | OldImage | Terminate | Leave);
-        run.inject(if is_hidden { Offline } else { fault }, board);
+        run.inject(fault, board);
         if !run.world.is_running(board) && run.rng.random_bool(0.3) {
             println!("{:?}: {board} starts", run.world.now);
             run.world.start(board);

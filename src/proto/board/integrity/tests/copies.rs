@@ -187,7 +187,7 @@ impl Run {
 fn run(seed: u64) {
     let (mut rng, boards) = (seeded([9; 32], seed), 2 + seed as usize % 2);
     let mut run = Run {
-        world: formed_with(boards, rng.random_range(0..40), None),
+        world: formed_with(boards, rng.random_range(0..40)),
         victim: (seed % 5 < 3).then(|| rng.random_range(0..boards)),
         rng,
         shelf: Vec::new(),
@@ -221,7 +221,7 @@ fn no_file_is_lost_when_old_disks_come_back() {
 
 #[test]
 fn counts_that_one_board_of_two_took_alone_survive_a_start_from_its_older_clone() {
-    let mut world = formed_with(2, 0, None);
+    let mut world = formed_with(2, 0);
     let count = |world: &mut World, by| {
         world.run_for(SECOND * 60);
         let (key, mutation) = (

@@ -15,9 +15,9 @@ use bytes::Bytes;
 use crate::board::context::Rule;
 use crate::board::context::rule::BROKEN;
 use crate::board::world::{MemoryStore, World};
-use roundel_base::call::{Call, CallError, Consistency, HealthProblem, Reply};
+use roundel_base::call::{Call, CallError, Consistency, Reply};
+use roundel_base::health::Problem;
 use roundel_base::integrity::{Action, BoardData, Finding};
-use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::{Content, Extent, FileCall, Object, Part, Stored, key};
 use roundel_base::version::Version;
@@ -36,13 +36,9 @@ fn identity(number: usize) -> Vec<u8> {
 }
 
 /// Starts a raised ring whose boards have the identities from `first` on.
-fn formed_with(boards: usize, first: usize, older: Option<usize>) -> World {
+fn formed_with(boards: usize, first: usize) -> World {
     let mut world = World::with_keys(&Vec::from_iter((first..first + boards).map(identity)));
     (world.grace_time, world.tombstone_age) = (GRACE_TIME, SECOND * 10);
-    if let Some(older) = older {
-        world.nodes[older].lacks_reports = true;
-        world.use_format_3(&Vec::from_iter(0..boards));
-    }
     world.start_all();
     world.converge(&Vec::from_iter(0..boards), SECOND * 10);
     world.request(0, Call::File(FileCall::Raise)).unwrap();
@@ -122,19 +118,26 @@ fn read(world: &mut World, at: usize, key: Key) -> Result<Version, CallError> {
 }
 
 fn survey(world: &mut World, at: usize, action: Action) -> Vec<BoardData> {
-    match world.request(at, Call::Check(InternalCall::Survey(action))) {
-        Ok(Reply::Check(InternalReply::Boards(boards))) => boards,
+    match world.request(at, Call::Survey(action)) {
+        Ok(Reply::Boards(boards)) => boards,
         other => panic!("{other:?}"),
     }
 }
 
+/// Returns the findings that a board reports as problems.
 fn findings(world: &mut World, at: usize) -> Vec<Finding> {
-    let problems = world.overview(at).health.troubles.into_iter();
-    let findings = problems.filter_map(|problem| match problem {
-        HealthProblem::Data { finding, .. } => Some(finding),
-        _ => None,
-    });
-    findings.collect()
+    let mut problems = world.overview(at).health.problems;
+    let board = world.board(at);
+    let shown = board
+        .integrity
+        .all_findings(&board.cx)
+        .into_iter()
+        .filter(|(id, finding)| {
+            let problem = Problem::of_finding(board.cx.named(id), finding.clone());
+            let position = problems.iter().position(|it| *it == problem);
+            position.map(|it| problems.remove(it)).is_some()
+        });
+    shown.map(|it| it.1).collect()
 }
 
 /// Stops a board as SIGTERM does.

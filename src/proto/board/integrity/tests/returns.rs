@@ -4,7 +4,7 @@ use super::*;
 
 /// Forms a ring with the files 0 and 1, whose boards have exchanged checkpoints.
 fn with_files(boards: usize) -> World {
-    let mut world = formed_with(boards, 0, None);
+    let mut world = formed_with(boards, 0);
     (0..2).for_each(|it| _ = put_file(&mut world, 0, it).unwrap());
     world.run_for(SECOND * 12);
     world
@@ -91,7 +91,7 @@ fn board_with_the_only_blocks_is_not_removed() {
 
 #[test]
 fn full_board_gives_up_only_blocks_that_two_others_have() {
-    let mut world = formed_with(3, 0, None);
+    let mut world = formed_with(3, 0);
     (0..3).for_each(|it| _ = put_sized(&mut world, 0, it, 65_536).unwrap());
     world.run_for(SECOND * 5);
     world.nodes[0].storage.items.remove(&block_key(1));
@@ -127,7 +127,7 @@ fn blocks_of_removed_files_stay_on_the_board_that_returns() {
         assert_eq!([0, 1].map(|at| world.nodes[at].block_count()), [1, 1]);
     }
     assert_eq!(world.overview(0).health.risk, None);
-    assert!(world.overview(0).counters.contains(&("kept_bytes", 2_100)));
+    assert_eq!(world.overview(0).health.kept_bytes, 2_100);
     survey(&mut world, 0, Action::Restore("ring:album/".into()));
     world.run_for(SECOND * 10);
     assert!(has_file(&mut world, 0));
@@ -171,7 +171,7 @@ fn new_card_takes_over_the_store_on_its_disk() {
 
 #[test]
 fn store_of_another_ring_is_not_taken_over() {
-    let (mut world, mut other) = (formed_with(2, 0, None), with_files(1));
+    let (mut world, mut other) = (formed_with(2, 0), with_files(1));
     let roster = other.nodes[0]
         .storage
         .metas

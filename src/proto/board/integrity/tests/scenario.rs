@@ -2,12 +2,13 @@
 
 use super::*;
 use roundel_base::call::{LeaveMode, Risk};
+use roundel_base::health::{Membership, Problem};
 use roundel_base::integrity::Dismissal;
 use roundel_base::store::{META_DAMAGE, META_ROSTER};
 
 /// A ring with the keys `k0` to `k9` and the files 0 to 2.
 fn filled(boards: usize) -> World {
-    let mut world = formed_with(boards, 0, None);
+    let mut world = formed_with(boards, 0);
     world.fill(0, "k", 10);
     for number in 0..3 {
         put_file(&mut world, 0, number).unwrap();
@@ -106,9 +107,12 @@ fn boards_that_left_in_turn_wait_for_the_last_and_then_continue() {
     world.start(0);
     world.start(1);
     world.run_for(SECOND * 10);
-    let problems = world.overview(0).health.troubles;
+    let problems = world.overview(0).health.problems;
     assert!(
-        matches!(problems[0], HealthProblem::AwaitsRing { .. }),
+        matches!(
+            problems[0],
+            Problem::Membership(Membership::AwaitsRing(..) | Membership::AwaitsRingEmpty)
+        ),
         "{problems:?}"
     );
     assert!(world.get(0, "k1").unwrap_err().is_unavailable());
@@ -129,7 +133,7 @@ fn board_that_ran_alone_after_leaving_brings_back_only_its_new_writes() {
     world.partition(&[&[0], &[1]]);
     world.start(1);
     world.run_for(SECOND);
-    world.request(1, Call::Check(InternalCall::Resume)).unwrap();
+    world.request(1, Call::Resume).unwrap();
     world.run_for(SECOND);
     world.get(1, "k1").unwrap();
     world.put(1, "new", "v").unwrap();

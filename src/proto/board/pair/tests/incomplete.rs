@@ -25,7 +25,7 @@ fn interrupted(seed: u64) -> Home {
 }
 
 fn dismiss(home: &mut Home) {
-    let call = Call::Check(InternalCall::Survey(Action::Dismiss(Dismissal::Files)));
+    let call = Call::Survey(Action::Dismiss(Dismissal::Files));
     home.world.request(1, call).unwrap();
     home.wait(3);
 }
@@ -34,7 +34,7 @@ fn dismiss(home: &mut Home) {
 fn files_are_named_before_the_owner_decides_and_hidden_until_they_are_complete() {
     for seed in 0..2 {
         let mut home = interrupted(seed);
-        let troubles = format!("{:?}", home.world.overview(1).health.troubles);
+        let troubles = format!("{:?}", home.world.overview(1).health.problems);
         assert!(troubles.contains("FilesOffline(2)"), "{troubles}");
         let files = home.run(1, async |it| it.incomplete().await).unwrap();
         assert_eq!(files.names[1], "album/photo");

@@ -15,9 +15,8 @@ use crate::board::world::World;
 use crate::board::world::task::{self, Task, TaskRing};
 use crate::object::{Condition, ListRequest, ObjectError, Objects};
 use crate::program::Definitions;
-use roundel_base::call::{Call, HealthProblem};
-use roundel_base::integrity::Finding;
-use roundel_base::internal::InternalCall;
+use roundel_base::call::Call;
+use roundel_base::health::Problem;
 use roundel_base::object::history::Settings;
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::pair::{META_MANDATE, META_WRITTEN, MandateCause, PairState};
@@ -168,7 +167,7 @@ impl Home {
     }
 
     fn carry_on(&mut self, at: usize) -> bool {
-        let result = self.world.request(at, Call::Check(InternalCall::CarryOn));
+        let result = self.world.request(at, Call::CarryOn);
         self.world.run_for(SECOND / 10);
         result.is_ok()
     }
@@ -250,12 +249,9 @@ impl Home {
 
     /// Returns the number of files in each such report.
     fn returns(&mut self) -> Vec<u64> {
-        let problems = self.world.overview(0).health.troubles.into_iter();
+        let problems = self.world.overview(0).health.problems.into_iter();
         Vec::from_iter(problems.filter_map(|it| match it {
-            HealthProblem::Data {
-                finding: Finding::Restored(count),
-                ..
-            } => Some(count),
+            Problem::Data(roundel_base::health::Data::Restored(_, count)) => Some(count),
             _ => None,
         }))
     }
@@ -272,7 +268,7 @@ impl Home {
     /// Returns the remarks that a board has stored.
     fn remarks(&self, at: usize) -> Vec<Remark> {
         let stored = self.world.nodes[at].storage.metas.get(META_PROGRAM);
-        let program = stored.map(|it| Definitions::from_bytes(it).unwrap().program(Vec::new()));
+        let program = stored.map(|it| Definitions::from_bytes(it).unwrap().program());
         Vec::from_iter(program.iter().flat_map(Remark::all).map(|it| it.1))
     }
 }

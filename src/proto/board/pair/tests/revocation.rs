@@ -4,8 +4,7 @@ use super::scenario::{assert_serves, with_file};
 use super::*;
 
 fn start_new_ring(home: &mut Home) {
-    let call = InternalCall::Key(roundel_base::activity::KeyCall::StartNewRing);
-    home.world.request(1, Call::Check(call)).unwrap();
+    home.world.request(1, Call::StartNewRing).unwrap();
     home.wait(30);
     assert_serves(home, 1);
 }

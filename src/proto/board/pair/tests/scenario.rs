@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::object::folder::{Lock, Refused};
+use crate::roster::Roster;
 use roundel_base::pair::Front;
+use roundel_base::store::META_ROSTER;
 
 pub(super) fn with_file(seed: u64) -> Home {
     let mut home = Home::new(seed, seed % 2 == 1);
@@ -43,9 +45,8 @@ fn silent_or_missing_router_is_known_before_a_board_dies() {
     {
         home.world.nodes[0].reaches_router = reaches_router;
         home.wait(90);
-        let mut counters = home.world.overview(0).counters.into_iter();
-        let misses = counters.find(|it| it.0 == roundel_base::status::COUNTER_ROUTER_MISSES);
-        assert_eq!(misses.map(|it| it.1.min(3)), expected);
+        let misses = home.world.overview(0).router_misses;
+        assert_eq!(misses.map(|it| it.min(3)), expected);
     }
 }
 
@@ -107,14 +108,16 @@ fn mandate_ends_with_damage_an_older_release_or_the_setting() {
         |world| world.lose_table(0),
         |world| world.refuses_alone = true,
         |world| {
-            // The stand-in for an older release knows the mandate, so it is put back.
-            let mandate = world.nodes[0].storage.metas[META_MANDATE].clone();
-            world.nodes[0].lacks_reports = true;
-            world.start(0);
-            world.run_for(SECOND);
-            world.kill(0);
-            world.nodes[0].lacks_reports = false;
-            world.nodes[0].storage.metas.insert(META_MANDATE, mandate);
+            let stored = world.nodes[0].storage.metas[META_ROSTER].clone();
+            let (mut roster, rest) = Roster::from_bytes(&stored).unwrap();
+            let mut own = roster.contact(&world.nodes[0].id).unwrap().clone();
+            (own.version, own.renewal) = ("0.1.0+p4.5.6.7".into(), own.renewal + 1);
+            roster.note_contact(own);
+            let stored = [&roster.to_bytes(), rest].concat();
+            world.nodes[0]
+                .storage
+                .metas
+                .insert(META_ROSTER, stored.into());
         },
     ];
     for fault in faults {
@@ -138,16 +141,9 @@ fn hung_disk_is_left_out_after_30_seconds_and_used_again() {
             home.wait(1);
             assert!(seconds > 20 || home.is_paired());
         }
-        let mut problems = home.world.overview(1 - at).health.troubles.into_iter();
-        let is_named = problems.any(|it| {
-            matches!(
-                it,
-                HealthProblem::Data {
-                    finding: Finding::DiskFailed(_),
-                    ..
-                }
-            )
-        });
+        let mut problems = home.world.overview(1 - at).health.problems.into_iter();
+        let is_named =
+            problems.any(|it| matches!(it, Problem::Disk(roundel_base::health::Disk::Failed(..))));
         assert_eq!(is_named, seconds > 20);
         for through in [0, 1] {
             assert_serves(&mut home, through);

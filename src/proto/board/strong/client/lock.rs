@@ -2,13 +2,10 @@
 
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
-use roundel_base::strong::request::{
-    Answer, Condition, LeaseBinding, Request, Revision, Step, Transaction, WatchPage,
-};
+use roundel_base::strong::request::{Answer, Condition, LeaseBinding, Request, Step, Transaction};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{ClientOp, ClientReply};
 
-use crate::board::context::Context;
 use crate::board::strong::request::holder_of;
 
 /// A call that acquires a lock.
@@ -48,66 +45,26 @@ impl LockRequest {
         }))
     }
 
-    /// Returns the operation that waits for the lock: in the leader's queue if all boards support
-    /// queues, and otherwise by watching its key from revision `since`.
-    pub(super) fn wait_op(&self, now: Now, has_queues: bool, since: Option<Revision>) -> ClientOp {
-        // Rounded up: a reply just before the deadline would only cause another request.
-        let wait_ms = self.deadline.since(now.time).as_micros().div_ceil(1_000) as u32;
-        match has_queues {
-            true => ClientOp::Queue {
-                key: self.key.clone(),
-                holder: self.holder,
-                wait_ms,
-            },
-            false => ClientOp::Watch {
-                prefix: self.key.as_str().to_owned(),
-                since,
-                after: None,
-                wait_ms,
-            },
+    /// Returns the operation that waits for the lock in the leader's queue.
+    pub(super) fn wait_op(&self, now: Now) -> ClientOp {
+        ClientOp::Queue {
+            key: self.key.clone(),
+            holder: self.holder,
+            // Rounded up: a reply just before the deadline would only cause another request.
+            wait_ms: self.deadline.since(now.time).as_micros().div_ceil(1_000) as u32,
         }
     }
 
     /// Returns the operation that follows a reply, or `None` if the reply ends the call. At the
     /// deadline there is one last attempt, whose failure reports the current holder.
-    pub(super) fn next_op(
-        &self,
-        reply: &ClientReply,
-        now: Now,
-        has_queues: bool,
-    ) -> Option<ClientOp> {
-        let is_late = now.time >= self.deadline;
-        let since = match reply {
+    pub(super) fn next_op(&self, reply: &ClientReply, now: Now) -> Option<ClientOp> {
+        match reply {
             ClientReply::Done {
-                answer:
-                    Answer::Done {
-                        revision,
-                        unmet: Some(_),
-                        ..
-                    },
+                answer: Answer::Done { unmet: Some(_), .. },
                 ..
-            } if !is_late => *revision,
-            ClientReply::Turn => return Some(self.acquire_op()),
-            ClientReply::Seen(page) => match is_late || self.is_released(page) {
-                true => return Some(self.acquire_op()),
-                false => page.since,
-            },
-            _ => return None,
-        };
-        Some(self.wait_op(now, has_queues, Some(since)))
+            } if now.time < self.deadline => Some(self.wait_op(now)),
+            ClientReply::Turn => Some(self.acquire_op()),
+            _ => None,
+        }
     }
-
-    /// Returns whether a watch page shows that the lock is free. The watch is by prefix, so the
-    /// page may also have other locks with longer names.
-    fn is_released(&self, page: &WatchPage) -> bool {
-        let change = page.items.iter().find(|(key, ..)| *key == self.key);
-        change.map_or(page.whole, |(_, value, _)| value.is_none())
-    }
-}
-
-/// Returns whether clients wait for locks in queues. Clients of a board without protocol 5 cannot
-/// join a queue, and would never get their turn.
-pub(super) fn has_lock_queues(cx: &Context) -> bool {
-    let mut boards = cx.online_peers().into_iter().chain([cx.me]);
-    boards.all(|id| cx.lists_current_protocol(&id))
 }

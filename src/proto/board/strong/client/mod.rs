@@ -21,7 +21,7 @@ mod reply;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Unavailability, WriteOutcome};
+use roundel_base::call::{Call, CallError, CallId, Reply, Unavailability, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::strong::etcd::EtcdCall;
@@ -30,7 +30,6 @@ use roundel_base::time::Time;
 use roundel_wire::peer::strong::{ClientOp, ClientReply, ClientRequest, Stats};
 
 pub(super) use self::etcd::etcd_reply;
-use self::lock::has_lock_queues;
 pub(super) use self::operation::{Recipient, ReplyKind, Submission, put_op, remove_op, strong_op};
 pub(super) use self::reply::{scan_page_of, write_reply};
 use super::size;
@@ -122,11 +121,11 @@ impl InFlight {
         })
     }
 
-    /// Falls back to ordinary keys, or fails with `error` if they have no such call.
-    fn into_fallback(self, error: CallError) -> Output {
+    /// Falls back to ordinary keys, or fails if they have no such call.
+    fn into_fallback(self) -> Output {
         match (self.recipient.call, self.fallback) {
             (Some(id), Some(call)) => Output::RunAsOrdinary { id, call },
-            _ => Output::Finished(self.recipient, Err(error)),
+            _ => Output::Finished(self.recipient, Err(CallError::NotFound)),
         }
     }
 }
@@ -257,7 +256,7 @@ impl Client {
             self.outputs.push_back(Output::QuorumResponded);
         }
         let next_op = match &mut in_flight.recipient.kind {
-            ReplyKind::Lock(lock) => lock.next_op(&reply, cx.now, has_lock_queues(cx)),
+            ReplyKind::Lock(lock) => lock.next_op(&reply, cx.now),
             ReplyKind::Etcd(download) => {
                 etcd::next_op(download, &in_flight.request.wish, &mut reply)
             }
@@ -278,7 +277,7 @@ impl Client {
         }
         self.outputs.push_back(match reply {
             _ if matches!(in_flight.recipient.kind, ReplyKind::Stray) => Output::StrayReply(reply),
-            ClientReply::Ordinary => in_flight.into_fallback(CallError::NotFound),
+            ClientReply::Ordinary => in_flight.into_fallback(),
             _ => reply::complete(cx, in_flight.recipient, reply, leader, is_stale_read),
         });
     }
@@ -313,14 +312,6 @@ impl Client {
             };
             self.outputs
                 .push_back(Output::Finished(in_flight.recipient, Err(error)));
-        }
-    }
-
-    /// Moves all requests to ordinary keys, because a board runs a release without strong keys.
-    pub(super) fn fall_back_all(&mut self) {
-        for in_flight in std::mem::take(&mut self.in_flight).into_values() {
-            let error = CallError::from(Rejection::StrongKeysNeedUpdate);
-            self.outputs.push_back(in_flight.into_fallback(error));
         }
     }
 
@@ -392,8 +383,8 @@ impl Client {
         if let (ReplyKind::Lock(lock), ClientOp::Queue { .. }) =
             (&in_flight.recipient.kind, &request.wish)
         {
-            // Less time is left than before, and a board may have been rolled back.
-            request.wish = lock.wait_op(cx.now, has_lock_queues(cx), None);
+            // Less time is left than before.
+            request.wish = lock.wait_op(cx.now);
         }
         if let ClientOp::Etcd(EtcdCall::Events(query)) = &mut request.wish {
             // A new leader must not start the whole wait again.

@@ -12,7 +12,7 @@ use roundel_base::time::Now;
 use roundel_wire::peer::strong::ClientOp;
 
 use super::etcd::Download;
-use super::lock::{LockRequest, has_lock_queues};
+use super::lock::LockRequest;
 use crate::board::context::Context;
 use crate::board::strong::size;
 
@@ -106,11 +106,10 @@ impl Submission {
         let (kind, mut op, wait) = strong_op(call, cx.now);
         if let (ReplyKind::Lock(lock), ClientOp::Act(request)) = (&kind, &op)
             && !wait.is_zero()
-            && has_lock_queues(cx)
         {
             // The size is checked now, and not when the client's turn comes.
             size::check(request)?;
-            op = lock.wait_op(cx.now, true, None);
+            op = lock.wait_op(cx.now);
         }
         Ok(Submission {
             recipient: Recipient {

@@ -13,7 +13,7 @@
 //! The group is founded when a strong key is first used. Founding it with the ring would write to
 //! every SD card for a feature that few rings use.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use roundel_base::id::Id;
@@ -36,25 +36,6 @@ use crate::roster::absence::majority;
 
 /// A round of discovery waits this long for answers.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
-/// After a release without strong keys has answered, all keys are ordinary ones for this long.
-const LEGACY_MODE_TIME: Duration = Duration::from_secs(2);
-
-/// The answer of a board that names no voters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum NegativeAnswer {
-    NoGroup,
-    /// The board runs a release without strong keys.
-    Unsupported,
-}
-
-/// The next step after a round of discovery that found no voters.
-#[derive(Debug)]
-enum DiscoveryResult {
-    /// A board has no strong keys, so all keys are ordinary ones.
-    UseOrdinaryKeys,
-    /// This board has the lowest id, and is to found the group.
-    Founder(Id),
-}
 
 /// The next step after an answer to a request for a grant.
 #[derive(Debug)]
@@ -84,23 +65,17 @@ pub(in crate::board) struct Bootstrap {
     usage: Usage,
     /// The start of the running round of discovery.
     round_started: Option<Time>,
-    answers: BTreeMap<Id, NegativeAnswer>,
+    /// The boards that have answered it, and know no voters.
+    answers: BTreeSet<Id>,
     /// The boards that allow this one to found the group. `None` unless it is requesting grants.
     grants: Option<BTreeSet<Id>>,
     founding: Option<Founding>,
-    /// The end of [`LEGACY_MODE_TIME`].
-    legacy_until: Time,
 }
 
 impl Bootstrap {
     pub(in crate::board) fn due(&self) -> Option<Time> {
         self.round_started
             .map(|started| started + DISCOVERY_TIMEOUT)
-    }
-
-    /// Returns whether discovery has recently found a board without strong keys.
-    pub(in crate::board) fn has_legacy_boards(&self, now: Time) -> bool {
-        now < self.legacy_until
     }
 
     pub(in crate::board) fn is_founding(&self) -> bool {
@@ -113,14 +88,6 @@ impl Bootstrap {
 
     pub(in crate::board) fn set_usage(&mut self, usage: Usage) {
         self.usage = usage;
-    }
-
-    /// Records that a board has no strong keys. Returns whether a round of discovery is running.
-    pub(in crate::board) fn record_legacy_board(&mut self, board: Id) -> bool {
-        if self.round_started.is_some() {
-            self.answers.insert(board, NegativeAnswer::Unsupported);
-        }
-        self.round_started.is_some()
     }
 
     pub(super) fn announced_voters(&self) -> Option<&Voters> {
@@ -149,14 +116,12 @@ impl Bootstrap {
         starts
     }
 
-    /// Ends the round if all online boards have answered or its time is over.
-    fn finish_round(&mut self, cx: &Context, is_founded: bool) -> Option<DiscoveryResult> {
+    /// Ends the round if all online boards have answered or its time is over. Returns the board
+    /// that is to found the group, if there is none.
+    fn finish_round(&mut self, cx: &Context, is_founded: bool) -> Option<Id> {
         let started = self.round_started?;
         let others = cx.online_storage_peers();
-        let answered = others
-            .iter()
-            .filter(|id| self.answers.contains_key(id))
-            .count();
+        let answered = others.iter().filter(|id| self.answers.contains(id)).count();
         if answered < others.len() && cx.now.time.since(started) < DISCOVERY_TIMEOUT {
             return None;
         }
@@ -164,26 +129,11 @@ impl Bootstrap {
         if is_founded {
             return None;
         }
-        let gave = |id: &Id, answer| self.answers.get(id) == Some(&answer);
         let needed = majority(cx.storage_member_ids().len());
-        if others
-            .iter()
-            .any(|id| gave(id, NegativeAnswer::Unsupported))
-        {
-            // An ordinary put would be lost if voters exist, and a minority cannot rule that out.
-            if answered + usize::from(cx.is_storage_member(&cx.me)) < needed {
-                return None;
-            }
-            self.legacy_until = cx.now.time + LEGACY_MODE_TIME;
-            return Some(DiscoveryResult::UseOrdinaryKeys);
-        }
-        let ready = others
-            .into_iter()
-            .filter(|id| gave(id, NegativeAnswer::NoGroup));
+        let ready = others.into_iter().filter(|id| self.answers.contains(id));
         let mut ready: BTreeSet<Id> = ready.chain([cx.me]).collect();
         ready.retain(|id| cx.standing_of(id) == Some(Standing::Member));
-        let founder = ready.first().filter(|_| ready.len() >= needed)?;
-        Some(DiscoveryResult::Founder(*founder))
+        ready.first().copied().filter(|_| ready.len() >= needed)
     }
 
     /// Keeps an announcement that has a newer voter set, or another leader of the same set. Returns
@@ -246,7 +196,7 @@ impl Strong {
         voters: Voters,
     ) {
         if voters.boards.is_empty() {
-            self.bootstrap.answers.insert(from, NegativeAnswer::NoGroup);
+            self.bootstrap.answers.insert(from);
             return self.finish_discovery(cx);
         }
         if epoch < self.storage.meta.epoch {
@@ -276,11 +226,8 @@ impl Strong {
             .bootstrap
             .finish_round(cx, self.storage.meta.is_founded)
         {
-            Some(DiscoveryResult::UseOrdinaryKeys) => {
-                self.with_client(cx, |client, _, _| client.fall_back_all());
-            }
-            Some(DiscoveryResult::Founder(id)) if id == cx.me => self.request_grants(cx),
-            Some(DiscoveryResult::Founder(id)) => self.send(cx, id, Body::Found),
+            Some(id) if id == cx.me => self.request_grants(cx),
+            Some(id) => self.send(cx, id, Body::Found),
             None => {}
         }
     }

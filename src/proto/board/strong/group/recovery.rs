@@ -46,8 +46,6 @@ struct Round {
     number: u64,
     deadline: Time,
     reports: Reports,
-    /// Boards that run a release without strong keys, and so have no log.
-    legacy: BTreeSet<Id>,
     /// The reports of the first round, if this is the second.
     first: Option<Reports>,
 }
@@ -134,20 +132,18 @@ impl Recovery {
             number,
             deadline: cx.now.time + ROUND_TIMEOUT,
             reports: Reports::new(),
-            legacy: BTreeSet::new(),
             first,
         });
         number
     }
 
-    fn record_report(&mut self, from: Id, report: Option<(u16, LogReport)>) {
-        let Some(round) = &mut self.round else {
-            return;
-        };
-        match report {
-            Some(it) if it.1.number == round.number => _ = round.reports.insert(from, it),
-            Some(_) => {}
-            None => _ = round.legacy.insert(from),
+    fn record_report(&mut self, from: Id, report: (u16, LogReport)) {
+        if let Some(round) = self
+            .round
+            .as_mut()
+            .filter(|it| it.number == report.1.number)
+        {
+            round.reports.insert(from, report);
         }
     }
 
@@ -173,7 +169,7 @@ impl Recovery {
 
 impl Round {
     fn is_over(&self, cx: &Context) -> bool {
-        let has_answered = |id: &Id| self.reports.contains_key(id) || self.legacy.contains(id);
+        let has_answered = |id: &Id| self.reports.contains_key(id);
         self.deadline <= cx.now.time || cx.online_peers().iter().chain([&cx.me]).all(has_answered)
     }
 
@@ -213,12 +209,7 @@ impl Round {
         let lost = self.reports.values().flat_map(|(_, it)| &it.lost);
         let lost: Vec<Id> = lost.copied().filter(|id| !cx.is_member(id)).collect();
         let storage_members = cx.storage_member_ids();
-        let mut needed = BTreeSet::new();
-        needed.extend(
-            storage_members
-                .iter()
-                .filter(|id| !self.legacy.contains(id)),
-        );
+        let mut needed = BTreeSet::from_iter(storage_members.iter().copied());
         match logs.best() {
             Some(best) => needed.extend(logs.named_by(&best)),
             // Any board that the ring has ever had may have the only log.
@@ -304,12 +295,12 @@ impl Strong {
         );
     }
 
-    /// Handles a report with its epoch, or `None` from a release without strong keys.
+    /// Handles a report with its epoch.
     pub(in crate::board::strong) fn handle_log_report(
         &mut self,
         cx: &mut Context,
         from: Id,
-        report: Option<(u16, LogReport)>,
+        report: (u16, LogReport),
     ) {
         self.recovery.record_report(from, report);
         self.finish_recovery_round(cx);

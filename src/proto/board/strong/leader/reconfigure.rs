@@ -4,7 +4,7 @@
 //! A chosen board first receives the log without a vote, as a learner, and votes once it has caught
 //! up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roundel_base::id::Id;
@@ -22,8 +22,6 @@ use crate::roster::Roster;
 const STEP_INTERVAL: Duration = Duration::from_millis(200);
 /// A board that has declined to vote is not chosen for this long, unless it reports that it can.
 const INELIGIBLE_TIME: Duration = Duration::from_secs(60);
-/// While a board runs a release without strong keys, the leader checks this often for its update.
-const LEGACY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A board's boot count and standing. If either changes, it may have lost the announcement.
 type Incarnation = (Option<u64>, Option<Standing>);
@@ -32,8 +30,6 @@ type Incarnation = (Option<u64>, Option<Standing>);
 #[derive(Debug, Default)]
 pub(super) struct Membership {
     reconfigure_at: Option<Time>,
-    /// Boards that run a release without strong keys. They get no vote.
-    legacy: BTreeSet<Id>,
     /// Boards that have declined to vote, each with the time at which it is asked again.
     ineligible: BTreeMap<Id, Time>,
     /// The log index of the voter set that was last announced.
@@ -49,15 +45,6 @@ impl Membership {
         self.reconfigure_at
     }
 
-    /// Updates the set of boards without strong keys. A board stays in it when its link closes.
-    fn update_legacy(&mut self, cx: &Context) {
-        let is_updated = |id: &Id| cx.supports_heads(id) || cx.lists_current_protocol(id);
-        self.legacy.retain(|id| cx.is_member(id) && !is_updated(id));
-        let linked = cx.linked_peers().into_iter();
-        let legacy = linked.filter(|id| cx.is_member(id) && cx.lacks_strong_keys(id));
-        self.legacy.extend(legacy);
-    }
-
     /// Returns the boards that may vote, in the order of their ids.
     fn candidates(&self, cx: &Context, stopping: &BTreeMap<Id, Time>) -> Vec<Candidate> {
         let entries = cx.roster.iter().flat_map(Roster::holders);
@@ -65,7 +52,7 @@ impl Membership {
             .filter(|entry| matches!(entry.standing, Standing::Member | Standing::Joining))
             .map(|entry| entry.id)
             .filter(|id| !stopping.contains_key(id))
-            .filter(|id| !self.ineligible.contains_key(id) && !self.legacy.contains(id))
+            .filter(|id| !self.ineligible.contains_key(id))
             .map(|board| Candidate {
                 board,
                 offline_for: offline_for(cx, &board),
@@ -95,7 +82,6 @@ impl Leader {
     ) {
         let (cx, now, membership) = (lx.cx, lx.now(), &mut self.membership);
         membership.ineligible.retain(|_, until| *until > now);
-        membership.update_legacy(cx);
         membership.may_have_uninformed = true;
         let voters = lx.voter.group.log().voters().0.now.iter();
         let current: Vec<Id> = voters.map(|voter| voter.board).collect();
@@ -104,12 +90,10 @@ impl Leader {
             true => target.recheck_after,
             false => Some(STEP_INTERVAL),
         };
-        let legacy_check = (!membership.legacy.is_empty()).then_some(LEGACY_CHECK_INTERVAL);
-        let delays = delay.into_iter().chain(legacy_check);
         let exclusions = stopping
             .into_values()
             .chain(membership.ineligible.values().copied());
-        membership.reconfigure_at = delays.map(|delay| now + delay).chain(exclusions).min();
+        membership.reconfigure_at = exclusions.chain(delay.map(|delay| now + delay)).min();
     }
 
     /// Records whether a board can vote, as it has reported.
@@ -122,11 +106,6 @@ impl Leader {
                 .insert(board, now + INELIGIBLE_TIME),
         };
         self.schedule_reconfigure(now);
-    }
-
-    /// Returns whether the board is known to run a release without strong keys.
-    pub(in crate::board) fn is_legacy(&self, board: &Id) -> bool {
-        self.membership.legacy.contains(board)
     }
 
     /// Announces a committed voter set to all boards, also to those that join or restart later: a

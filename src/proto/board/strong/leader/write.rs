@@ -161,7 +161,7 @@ pub(super) fn immediate_reply(
     {
         return Some(stored_reply(voter, envelope, voter.group.commit_index()));
     }
-    // A board of an older release does not check the size.
+    // The entry must fit into a frame, whatever the forwarding board has checked.
     let too_large = size::check(request).err()?;
     Some(ClientReply::Refused(too_large.to_string()))
 }

@@ -130,7 +130,7 @@ impl Strong {
         meta: Option<&Bytes>,
         is_damaged: bool,
     ) {
-        let Some(meta) = meta.filter(|_| cx.supports_strong_keys()) else {
+        let Some(meta) = meta else {
             return;
         };
         match Storage::from_meta(meta) {

@@ -320,21 +320,3 @@ fn a_restarted_board_waits_for_the_changes_that_it_has_lost() {
     assert_eq!(world.ran("t").len(), 10, "the interrupted one runs again");
     assert_eq!(world.ran("t").last(), Some(&("2", last)));
 }
-
-#[test]
-fn new_trigger_kinds_skip_boards_without_protocol_5() {
-    let mut world = calm(each(false), 5, |_, board, _| {
-        assert_eq!(board, 1);
-        RunOutcome::Done
-    });
-    for board in &mut world.boards[1..] {
-        board.scheduler.handle_outdated([id(0)].into());
-    }
-    world.put(3, "2", 1);
-    world.run_for(1_000);
-    assert_eq!(world.ran("t").len(), 1);
-    assert!(
-        world.links.keys().all(|(_, to)| *to != 0),
-        "nothing is sent to it"
-    );
-}

@@ -1,0 +1,3 @@
+//! What earlier releases have stored in another form.
+
+pub(crate) mod problem;
