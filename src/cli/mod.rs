@@ -220,6 +220,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Err(_) if args.get(1).is_some_and(|it| it == erase::FREE_SPACE_VERB) => {
             (erase::overwrite_free_space(&args[2..], &mut out), false)
         }
+        Err(_) if args.get(1).is_some_and(|it| it == status::ask::NAME) => {
+            (status::ask::run(&args[1..], &mut out), false)
+        }
         Err(error) => return report_unparsed(&args, &error),
     };
     match result.and_then(|()| Ok(out.flush()?)) {

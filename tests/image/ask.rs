@@ -19,7 +19,8 @@ fn ask(root: &Root, question: &str) -> String {
     let mut command = Command::new("chroot");
     command
         .arg(root.path(""))
-        .args(["/lib/roundel/ask", question]);
+        .arg("/lib/roundel/ask")
+        .args(question.split_whitespace());
     output(&mut command).trim().to_owned()
 }
 
@@ -37,7 +38,7 @@ fn ask_reaches_the_daemon_whatever_its_address_and_whoever_else_listens() {
             }
             let _others =
                 [22, 38_400, 38_480].map(|it| TcpListener::bind(("0.0.0.0", it)).unwrap());
-            let root = Root::new();
+            let root = Root::with_program(ROUNDEL);
             root.write("boot/roundel.toml", format!("{settings}\nrelay.on = true"));
             root.write("run/roundel/problem", "the \"disk\" is odd; replace it\n");
             assert_eq!(ask(&root, ""), "");
@@ -50,8 +51,9 @@ fn ask_reaches_the_daemon_whatever_its_address_and_whoever_else_listens() {
                 .option("--address-file", root.path(ADDRESS_FILE))
                 .start(DEADLINE);
             wait::until_true(settings, DEADLINE, || ask(&root, "") == "alone");
-            let answers = ["led", "name", "members"].map(|it| ask(&root, it));
-            assert_eq!(answers, ["fault", "attic", "1"], "{settings}");
+            let answers =
+                ["led", "name", "members", "offline 0", "outdated"].map(|it| ask(&root, it));
+            assert_eq!(answers, ["fault", "attic", "1", "no", ""], "{settings}");
             let problems = ask(&root, "problems");
             assert!(problems.contains("\"disk\" is odd"), "{problems}");
             daemon.kill();
@@ -63,7 +65,10 @@ fn ask_reaches_the_daemon_whatever_its_address_and_whoever_else_listens() {
 #[test]
 fn ask_takes_nothing_but_an_address_from_the_daemon() {
     namespace::isolated(|| {
-        let (root, listener) = (Root::new(), TcpListener::bind("127.0.0.1:4000").unwrap());
+        let (root, listener) = (
+            Root::with_program(ROUNDEL),
+            TcpListener::bind("127.0.0.1:4000").unwrap(),
+        );
         listener.set_nonblocking(true).unwrap();
         for text in ["-w1 127.0.0.1:4000", "127.0.0.1 4000 -e /bin/sh"] {
             root.write(ADDRESS_FILE, text);
@@ -76,13 +81,17 @@ fn ask_takes_nothing_but_an_address_from_the_daemon() {
 #[test]
 fn ask_waits_for_a_slow_daemon_on_request() {
     namespace::isolated(|| {
-        let (root, listener) = (Root::new(), TcpListener::bind("127.0.0.1:4000").unwrap());
+        let (root, listener) = (
+            Root::with_program(ROUNDEL),
+            TcpListener::bind("127.0.0.1:4000").unwrap(),
+        );
         root.write(ADDRESS_FILE, "127.0.0.1 4000");
         std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             std::thread::sleep(Duration::from_secs(5));
             assert_ne!(stream.read(&mut [0; 512]).unwrap(), 0);
-            stream.write_all(br#"{"ready":true}"#).unwrap();
+            let body = r#"{"ready":true,"store":"open","boards":2}"#;
+            write!(stream, "HTTP/1.0 200 OK\r\n\r\n{body}").unwrap();
         });
         let mut command = Command::new("chroot");
         command.arg(root.path("")).arg("/lib/roundel/ask");

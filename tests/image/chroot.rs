@@ -45,6 +45,19 @@ impl Root {
         root
     }
 
+    /// Returns a root that also has the program, and the libraries that it needs on this machine.
+    pub fn with_program(program: &str) -> Self {
+        let root = Root::new();
+        let copy = r#"cp "$0" "$1/bin/roundel"
+            ldd "$0" | grep -oP '\s\K/\S+(?= \()' | xargs -r cp --parents -t "$1""#;
+        output(
+            Command::new("sh")
+                .args(["-ec", copy, program])
+                .arg(root.path("")),
+        );
+        root
+    }
+
     pub fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }

@@ -1,5 +1,6 @@
 //! `roundel status`: a summary of the board and its data for the owner.
 
+pub(crate) mod ask;
 mod backup;
 
 use std::io::Write;

@@ -13,7 +13,7 @@ failing='' next_check=''
 on_computer='A computer may still save the files: see Recovery in the manual'
 new_disk='plug in a new disk, and set that up under Boards on the web page'
 
-# set_problem CODE TEXT: an empty text ends the problem. src/service/health/problem/system.rs has the codes.
+# set_problem CODE TEXT: an empty text ends the problem. src/base/health/problem/system.rs has the codes.
 set_problem() {
     [ "$2" != "$store_problem" ] || return 0
     store_code=${2:+$1} store_problem=$2
