@@ -7,8 +7,10 @@
 //!
 //! The result is exact for up to three boards of which at most one is full. Otherwise it is an
 //! estimate: the boards' shares differ by about a tenth, and full boards may have different blocks.
+//! It then counts a third replica only where the figures prove one.
 
 use crate::integrity::{BoardSpace, FileReplicas};
+use crate::limit::COPIES_MAX;
 use crate::object::Usage;
 
 /// Returns the bytes that get one replica, two, and so on up to `copies`, if each board takes the
@@ -35,7 +37,11 @@ pub fn with_at_least(by_replicas: &[u64], replicas: usize) -> u64 {
 /// Computes a ring's figures. A block is stored only if it gets `replicas_min`.
 pub fn figures(boards: Vec<BoardSpace>, copies: usize, replicas_min: usize) -> FileReplicas {
     let copies = copies.min(boards.len()).max(1);
-    let (bytes, bytes_by_replicas) = stored(&boards, copies);
+    let (bytes, mut bytes_by_replicas) = stored(&boards, copies);
+    if let (Some(proved), Some(third)) = (proved_third(&boards), bytes_by_replicas.get(2).copied())
+    {
+        take_replica(&mut bytes_by_replicas, 3, third.saturating_sub(proved));
+    }
     // A board counts as full until it has some room. If all do, each is still asked for a block.
     let are_all_full = boards.iter().all(|it| it.is_full);
     let replicas_min = if are_all_full { 2 } else { replicas_min };
@@ -119,6 +125,31 @@ fn stored(boards: &[BoardSpace], copies: usize) -> (u64, Vec<u64>) {
     (bytes, by_replicas)
 }
 
+/// Returns the bytes that have three replicas whichever blocks the full boards hold, if the ring
+/// depends on several of those.
+fn proved_third(boards: &[BoardSpace]) -> Option<u64> {
+    let answered = boards
+        .iter()
+        .filter_map(|it| Some((!it.is_full, it.usage?.bytes)));
+    let mut levels = Vec::from_iter(answered);
+    levels.sort_unstable_by(|one, other| other.cmp(one));
+    let with_room = levels.iter().filter(|it| it.0).count();
+    let full = levels.get(with_room.max(1)..).filter(|it| it.len() > 1)?;
+    let (total, count) = (sum(full.iter().map(|it| it.1)), full.len() as u64);
+    match with_room {
+        // The full boards may each have other blocks of the largest.
+        0 | 1 => Some(total.saturating_sub(levels[0].1) / if count > 2 { 3 } else { 1 }),
+        // They may all have the same blocks.
+        2 => Some(total / count.min(3)),
+        _ => None,
+    }
+}
+
+/// Returns whether the replicas of these boards' files are only estimated.
+pub fn is_estimate(boards: &[BoardSpace]) -> bool {
+    boards.len() > COPIES_MAX || boards.iter().filter(|it| it.is_full).count() > 1
+}
+
 /// Takes one replica from up to `bytes` of those with this many. Returns from how many bytes.
 fn take_replica(by_replicas: &mut [u64], replicas: usize, bytes: u64) -> u64 {
     let bytes = bytes.min(by_replicas[replicas - 1]);
@@ -189,8 +220,23 @@ mod tests {
         let files = of(&[(30, 0), (30, 0), (62, 9), (58, 9)].map(Some));
         assert_eq!(
             (files.usage.bytes, files.bytes_by_replicas),
-            (70, vec![0, 30, 40])
+            (70, vec![0, 40, 30])
         );
+    }
+
+    #[test]
+    fn full_cards_that_may_have_different_blocks_prove_no_third_replica() {
+        for (cards, third) in [
+            (&[20, 20][..], 0),
+            (&[20, 20, 20], 0),
+            (&[70, 70], 40),
+            (&[100, 100], 100),
+        ] {
+            let cards = cards.iter().map(|it| Some((*it, 0)));
+            let files = of(&Vec::from_iter(cards.chain([Some((100, 50))])));
+            assert_eq!(files.bytes_by_replicas[2], third);
+            assert!(is_estimate(&files.boards));
+        }
     }
 
     #[test]
