@@ -23,6 +23,8 @@ pub enum Wait {
     Ring,
     /// The owner's acceptance, because it was removed and has missed a new cluster key.
     Acceptance,
+    /// The owner's choice between two rings that a removal by hand has made.
+    Choice,
     /// Any board that has all the data.
     Data,
     /// The decision, within seconds, whether one board of two carries on alone.
@@ -43,6 +45,7 @@ impl Activity {
             Activity::Out => "out",
             Activity::Waits(Wait::Ring) => "waits_for_ring",
             Activity::Waits(Wait::Acceptance) => "waits_for_acceptance",
+            Activity::Waits(Wait::Choice) => "waits_for_choice",
             Activity::Waits(Wait::Data) => "waits_for_data",
             Activity::Waits(Wait::Decision) => "waits_for_decision",
             Activity::Waits(Wait::Peer) => "waits_for_peer",

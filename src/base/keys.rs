@@ -29,6 +29,9 @@ pub struct JoinRequestView {
     pub endpoint: SocketAddr,
     /// The time since its last request.
     pub ago: Duration,
+    /// Set if a removal by hand has separated it from this ring: the names of the S3 keys, tokens
+    /// and webhooks that its acceptance ends.
+    pub stops: Option<Vec<String>>,
 }
 
 /// The status of a one-time code that this board generated, without the code itself.

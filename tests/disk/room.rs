@@ -133,6 +133,45 @@ fn small_card_joins_two_large_disks_and_catches_up_once_it_has_room() {
 }
 
 #[test]
+fn ring_that_depends_on_two_full_cards_says_so_until_one_is_retired() {
+    isolated(|| {
+        let (mut ring, mut model) = (Ring::form(4, 1_024), FileModel::default());
+        create_bucket(ring.boards[0].client());
+        ring.crash(&[2, 3]);
+        ring.cards[2..].iter().for_each(|card| _ = fill(card));
+        ring.restart(&[2, 3]);
+        assert_eq!(
+            upload(&mut model, &ring.boards[0], 0, 200),
+            Outcome::Acknowledged
+        );
+        wait_for_status(
+            &ring.boards[0],
+            &["stop while two of them are off", "(estimated)"],
+        );
+
+        ring.crash(&[1, 2, 3]);
+        let offline = [1, 2, 3].map(|at| format!("board-{at} for"));
+        wait_for_status(&ring.boards[0], &offline.each_ref().map(String::as_str));
+        let (code, text) = run_cli(&ring.boards[0], &["nodes", "--forget", "board-3"]);
+        assert!(
+            code == Some(2) && text.contains("only on boards that are offline"),
+            "{text}"
+        );
+        ring.restart(&[1, 2, 3]);
+        wait_for_status(&ring.boards[0], &["stop while two of them are off"]);
+
+        let (code, text) = run_cli(&ring.boards[3], &["leave"]);
+        assert_eq!(code, Some(0), "{text}");
+        wait_for_status(&ring.boards[0], &["Problems none"]);
+        ring.crash(&[2, 3]);
+        model.check(ring.boards[0].client(), "0", "without the cards");
+        until_true("files are listed", TIME_MAX, || {
+            run_cli(&ring.boards[0], &["ls", "ring:"]).0 == Some(0)
+        });
+    });
+}
+
+#[test]
 fn refilled_blocks_survive_a_power_cut_as_soon_as_the_board_has_joined() {
     const BLOCKS: usize = 100;
     isolated(|| {

@@ -141,6 +141,14 @@ impl World {
         })
     }
 
+    /// Lets board `at` meet one that a removal by hand has separated from it, and accept it.
+    pub fn accept_separated(&mut self, at: usize, other: usize) {
+        self.announce(other);
+        self.run_for(Duration::from_secs(5));
+        let id = self.nodes[other].id;
+        self.request(at, Call::Accept { id }).unwrap();
+    }
+
     /// Runs until `boards` have converged, and returns how long that took.
     pub fn converge(&mut self, boards: &[usize], time_max: Duration) -> Duration {
         let start = self.now;

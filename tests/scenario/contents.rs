@@ -9,9 +9,9 @@ use roundel_base::object::{BucketName, INLINE_BYTES_MAX, ObjectName};
 use roundel_base::rng::{Rng, RngExt};
 use roundel_proto::object::{Condition, ListRequest, ObjectError, Objects};
 
-use crate::SECOND;
-use crate::driver::World;
-use crate::driver::task::{self, Task, TaskRing};
+use super::SECOND;
+use super::driver::World;
+use super::driver::task::{self, Task, TaskRing};
 
 pub const BUCKETS: [&str; 2] = ["laptop", "photos"];
 pub const FILES: [&str; 2] = ["config", "data"];

@@ -41,10 +41,8 @@ enum Apart {
     Left,
     /// A member is revoked while it is cut off, and is reset later.
     Revoked,
-    /// A member is removed while it is cut off.
+    /// A member is removed by hand while it is cut off, and removes the other members too.
     Removed,
-    /// The same, and it removes the other members too.
-    RemovedMutually,
 }
 
 impl Apart {
@@ -143,11 +141,11 @@ impl House {
             Apart::Confirmed => self.request(at, Call::Confirm { seen: None }),
             Apart::Left => self.request(at, Call::Resume),
             Apart::Revoked => self.request(0, Call::Rotate { without: Some(id) }),
-            Apart::Removed | Apart::RemovedMutually => self.request(0, Call::Forget { id }),
+            Apart::Removed => self.request(0, Call::Forget { id }),
             _ => {}
         }
         // The board must serve its files alone.
-        if matches!(way, Apart::Cloned | Apart::Revoked | Apart::RemovedMutually) {
+        if matches!(way, Apart::Cloned | Apart::Revoked | Apart::Removed) {
             for id in Vec::from_iter(self.home.iter().map(|it| self.world.nodes[*it].id)) {
                 attempt(&mut self.world, at, Call::Forget { id });
             }
@@ -259,10 +257,7 @@ impl House {
             ways.push(Apart::Confirmed);
             ways.extend((size > 1).then_some(Apart::Revoked));
         }
-        let way = match ways[self.rng.random_range(0..ways.len())] {
-            Apart::Removed if self.rng.random() => Apart::RemovedMutually,
-            way => way,
-        };
+        let way = ways[self.rng.random_range(0..ways.len())];
         println!("{:?}: {way:?} from {size} boards", self.world.now);
         self.change_randomly(&self.home.clone(), 6);
         self.world.run_for(SECOND * 2);
@@ -277,14 +272,10 @@ impl House {
         let mut had = Vec::from_iter(sides.iter().map(|side| self.read(side[0])));
         // What the home ring has removed or replaced stays so, if the other board only had a copy.
         let is_related = way.is_related();
-        if is_related && way != Apart::RemovedMutually {
+        if is_related && way != Apart::Removed {
             had[1].keys.retain(|key| !before.keys.contains(key));
             let files = had[1].files.values_mut();
             files.for_each(|it| it.retain(|_, id| *id > shared_until));
-        }
-        if way == Apart::Removed {
-            // Its writes are those of a split, which the later one wins.
-            (had[1].files, had[1].keys) = Default::default();
         }
         println!("{had:?}");
         self.bring_back(way, sides[1][0]);
@@ -292,7 +283,7 @@ impl House {
         // A board that has left with nothing has no reason to yield.
         let stays = match way {
             Apart::Left => !before.files.is_empty(),
-            Apart::RemovedMutually => size > 2,
+            Apart::Removed => self.world.board(0).keys().is_confirmed(),
             _ => is_related || self.world.board(0).keys().is_confirmed() && !has_key,
         };
         self.join(&sides.concat(), has_power_cuts, |world, at| {
@@ -325,10 +316,7 @@ fn fault(
         for (bucket, files) in side.files.iter().filter(|it| !it.1.is_empty()) {
             let has_all = |(name, there): (&String, &_)| {
                 let there: &std::collections::BTreeMap<_, _> = there;
-                let is_whole = |(file, id)| match way {
-                    Apart::Removed => there.contains_key(file),
-                    _ => there.get(file) == Some(id),
-                };
+                let is_whole = |(file, id)| there.get(file) == Some(id);
                 let is_named = name == bucket || (index > 0 || !stays) && name.starts_with(bucket);
                 is_named && files.iter().all(is_whole) && (!is_foreign || there == files)
             };
@@ -470,7 +458,7 @@ fn board_that_has_removed_its_ring_and_all_data_takes_nothing_from_home() {
             house.world.put(0, key, "home").unwrap();
         }
         house.world.run_for(SECOND * 5);
-        house.take_apart(Apart::RemovedMutually);
+        house.take_apart(Apart::Removed);
         house.world.run_for(SECOND * 10);
         house.change(away, Change::RemoveBucket("laptop")).unwrap();
         let other = house
@@ -479,10 +467,10 @@ fn board_that_has_removed_its_ring_and_all_data_takes_nothing_from_home() {
         for key in ["key", "strong/a"] {
             house.world.remove(away, key).unwrap();
         }
-        // The ids decide between sides of equal size.
-        let stays = size > 2 || house.world.nodes[0].id > house.world.nodes[away].id;
-        let [first, second] = if stays { [real, other] } else { [other, real] };
-        let expected = [("laptop", vec![first]), ("laptop-", vec![second])];
+        // Without an owner, the board that arrives last joins by itself.
+        house.world.kill(away);
+        house.world.start(away);
+        let expected = [("laptop", vec![real]), ("laptop-", vec![other])];
         expect_buckets(&mut house, &crate::all(size), &expected);
         house.world.run_for(SECOND * 20);
         for (at, key) in [

@@ -215,7 +215,10 @@ fn removed_voter_that_rejoins_counts_in_the_quorum_again() {
         );
         world.run_for(SECOND * 5);
         world.start(*offline);
+        world.accept_separated(boards[2], *offline);
         world.converge(&boards, SECOND * 30);
+        // It offers the keys of its former log before it votes.
+        world.run_for(SECOND * 10);
         wait_for_voters(&mut world, boards[2], &boards);
     }
     world.partition(&[&boards[..2], &boards[2..]]);

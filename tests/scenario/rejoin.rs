@@ -167,16 +167,15 @@ fn board_removed_during_a_partition_brings_back_only_its_own_writes() {
 }
 
 #[test]
-fn manually_removed_board_rejoins_with_an_empty_store() {
+fn removed_board_rejoins_with_an_empty_store() {
     let mut world = formed(4);
     for i in 0..30 {
         world.put(0, &format!("k{i}"), "v").unwrap();
     }
     world.kill(2);
     world.converge(&[0, 1, 3], SECOND * 5);
-    let id = world.nodes[2].id;
-    world.request(0, Call::Forget { id }).unwrap();
-    world.run_for(SECOND * 5);
+    world.run_for(world.grace_time + SECOND * 5);
+    assert_eq!(world.overview(0).members.len(), 3);
     for i in 0..30 {
         world.remove(0, &format!("k{i}")).unwrap();
     }

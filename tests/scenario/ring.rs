@@ -294,6 +294,7 @@ fn lone_board_of_two_refuses_quorum_puts_and_names_the_offline_board() {
     world.put(0, "k", "w").unwrap();
     assert_eq!(world.get(0, "other"), Err(CallError::NotFound));
     world.start(1);
+    world.accept_separated(0, 1);
     world.converge(&[0, 1], SECOND * 5);
     assert_eq!(world.get(1, "k").unwrap(), "\"w\"");
 }

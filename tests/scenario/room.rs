@@ -161,6 +161,7 @@ fn removing_all_replicas_of_names_is_reported_frees_nothing_and_ends_when_they_r
         assert_eq!(blocks(world)[0], 40);
         for card in cards {
             world.start(card);
+            world.accept_separated(0, card);
             world.run_for(SECOND * 60);
         }
         assert_eq!(
@@ -341,4 +342,20 @@ fn old_hint_of_a_block_waits_for_its_offline_replica() {
     world.start(0);
     world.run_for(SECOND * 30);
     assert_eq!(blocks(&world)[..3].iter().sum::<usize>(), before + 3 * 20);
+}
+
+#[test]
+fn only_keys_count_among_the_keys_that_lack_a_replica() {
+    let mut shelf = Shelf::new(0, &[100; 5]);
+    shelf.fill(40);
+    let world = &mut shelf.world;
+    world.fill(0, "key", 100);
+    world.run_for(SECOND * 5);
+    world.kill(4);
+    world.run_for(SECOND * 30);
+    let stored = |at: usize| &world.nodes[at].storage.items;
+    let shared = (stored(0).keys()).filter(|it| !it.is_own() && stored(4).contains_key(it));
+    let shared = shared.count() as u64;
+    assert!(shared > 0);
+    assert_eq!(world.overview(0).health.under_replicated, shared);
 }

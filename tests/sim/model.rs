@@ -365,6 +365,8 @@ impl Model {
         if let Some((earlier, floor)) = self.floor(id)
             && version < floor
             && !(earlier.in_other_ring && put.cluster != earlier.cluster)
+            // A later put may have been stamped anew by a slow clock. The value has not gone back.
+            && !(put.overruled && earlier.answered.is_some_and(|at| at < put.requested))
         {
             return Err(format!(
                 "a read went back: {version:?} of {put:?} in {mine:?} after {floor:?} of \

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::{Call, LeaveMode};
 use roundel_proto::board::LinkEvent;
 
@@ -88,10 +89,24 @@ impl World {
 
     /// Asks every board that has left to rejoin.
     pub fn rejoin(&mut self) {
+        self.accept_separated();
         for node in self.up() {
             for sponsor in self.up() {
                 self.join(node, sponsor);
             }
+        }
+    }
+
+    /// Accepts the boards that a removal by hand has separated, on a board that still serves.
+    fn accept_separated(&mut self) {
+        let waits = |node: &usize| {
+            let running = self.nodes[*node].running.as_ref();
+            running.is_some_and(|it| it.process.board.activity() == Activity::Waits(Wait::Choice))
+        };
+        let (waiting, serving): (Vec<_>, Vec<_>) = self.up().into_iter().partition(waits);
+        if let (Some(&other), Some(&node)) = (waiting.first(), serving.first()) {
+            let id = self.nodes[other].card.id();
+            self.call(node, Call::Accept { id }, None);
         }
     }
 

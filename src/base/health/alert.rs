@@ -107,6 +107,8 @@ pub enum Action {
     SwitchOn,
     AddBoard,
     RemoveBoard,
+    /// Let a board hand its data over and leave.
+    RetireBoard,
     AcceptBoard,
     ResetBoard,
     JoinRings,

@@ -45,6 +45,61 @@ pub const SHARE_SALT: &str = "token//shares";
 /// The prefix of the settings that mark a bucket as public.
 pub const PUBLIC_BUCKETS: &str = "public/";
 
+/// The prefixes of the settings that are an S3 key, a named token and a webhook.
+pub const S3_KEYS: &str = "s3/";
+/// See [`S3_KEYS`].
+pub const TOKENS: &str = "token/";
+/// See [`S3_KEYS`].
+pub const HOOKS: &str = "hook/";
+/// The prefix of the settings that publish keys.
+pub const PUBLISHED: &str = "token//published/";
+
+impl Slot {
+    /// Returns whether this is the slot of an S3 key, a named token or a webhook.
+    pub fn is_credential(&self) -> bool {
+        let mut names = [S3_KEYS, TOKENS, HOOKS]
+            .map(|it| self.name.strip_prefix(it))
+            .into_iter()
+            .flatten();
+        self.shelf == Namespace::Setting && names.any(|it| !it.contains('/'))
+    }
+
+    /// Returns whether this slot's definition lets anybody read something.
+    pub fn is_publication(&self) -> bool {
+        let has_prefix = |prefix: &&str| self.name.starts_with(prefix);
+        self.shelf == Namespace::Setting && [PUBLIC_BUCKETS, PUBLISHED].iter().any(has_prefix)
+    }
+}
+
+/// What a ring knows of a credential, without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CredentialState {
+    /// The name of its slot.
+    pub slot: String,
+    /// The version of its definition, or of its revocation.
+    pub version: Version,
+    /// The name by which the owner knows it; `None` if it is revoked.
+    pub name: Option<String>,
+}
+
+impl Program {
+    /// Lists the credentials, including the revoked ones.
+    pub fn credentials(&self) -> Vec<CredentialState> {
+        let name = |slot: &Slot, definition: &Definition| {
+            let members: serde_json::Value =
+                serde_json::from_str(&definition.text).unwrap_or_default();
+            let name = members["name"].as_str().or(members["bucket"].as_str());
+            name.unwrap_or(&slot.name).to_owned()
+        };
+        let entries = self.entries.iter().filter(|it| it.0.is_credential());
+        Vec::from_iter(entries.map(|(slot, entry)| CredentialState {
+            slot: slot.name.clone(),
+            version: entry.version,
+            name: entry.definition.as_ref().map(|it| name(slot, it)),
+        }))
+    }
+}
+
 /// The kind of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {

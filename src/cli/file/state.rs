@@ -22,6 +22,7 @@ pub(crate) struct FileState {
     limited_by: Option<String>,
     under_replicated_bytes: u64,
     bytes_by_replicas: Vec<u64>,
+    estimated: bool,
     room_by_replicas: Vec<u64>,
     full_boards: Vec<String>,
     accepts_two_replicas: bool,
@@ -149,6 +150,9 @@ impl FileState {
             }
             counts => counts,
         };
+        if self.estimated {
+            text += " (estimated)";
+        }
         if !self.full_boards.is_empty() {
             text += &format!("; no room on {}", escaped(&self.full_boards.join(", ")));
         }

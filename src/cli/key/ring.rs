@@ -16,6 +16,7 @@ use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::nodes;
 use crate::output::out::{Out, escaped, format_ms, note};
+use roundel_base::health::cost_of_accepting;
 use roundel_base::text::counted;
 use roundel_runtime::tls::Pin;
 
@@ -78,6 +79,7 @@ struct JoinRequest {
     name: String,
     addr: String,
     port: u16,
+    stops: Option<Vec<String>>,
 }
 
 /// The state of a join code that the board has issued.
@@ -167,6 +169,8 @@ impl KeyRequest<'_> {
             advice.push(crate::certificate::AUTHORITY_REPLACED.into());
         }
         if let KeyRequest::Accept(_) = self
+            && let Ok(keys) = board.call_as::<KeyState, _>(KEY_STATE, &json!({})).await
+            && keys.asking.iter().all(|it| it.stops.is_none())
             && let Ok(state) = board
                 .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
                 .await
@@ -192,7 +196,12 @@ impl KeyRequest<'_> {
                 let asking = state.asking.iter();
                 let asking = asking.map(|it| (it.id.as_str(), Some(it.name.as_str())));
                 let find = |it: &String| nodes::find_board(asking.clone(), it, JOIN_REQUEST_REMEDY);
-                args.called.iter().map(find).collect::<Result<_, _>>()?
+                let ids: Vec<String> = args.called.iter().map(find).collect::<Result<_, _>>()?;
+                let mut named = state.asking.iter().filter(|it| ids.contains(&it.id));
+                if let Some(stops) = named.find_map(|it| it.stops.as_ref()) {
+                    note(&escaped(&cost_of_accepting(stops)));
+                }
+                ids
             }
             KeyRequest::Revoke(args) => {
                 vec![exclusion::find_board(board, &args.called).await?]
@@ -261,9 +270,10 @@ async fn call_and_show(request: &KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         Ok(mut state) if !client.json => {
             // A board goes on asking for a moment after it was accepted.
             calls.push(params);
+            let expects_boards = !state.asking.is_empty();
             let is_answered = |id: &str| calls.iter().any(|call| call["node"] == id);
             state.asking.retain(|asking| !is_answered(&asking.id));
-            show(&state, out)?;
+            show(&state, expects_boards, out)?;
         }
         _ => writeln!(out, "{}", result.get())?,
     }
@@ -320,7 +330,7 @@ async fn warn_if_waiting(board: &mut rpc::Client) -> Result<(), Failure> {
 /// Prints the result of a key method, as JSON or as text.
 pub(super) fn show_result(result: &RawValue, json: bool, out: &mut Out) -> std::io::Result<()> {
     match serde_json::from_str::<KeyState>(result.get()) {
-        Ok(state) if !json => show(&state, out),
+        Ok(state) if !json => show(&state, false, out),
         _ => writeln!(out, "{}", result.get()),
     }
 }
@@ -353,7 +363,7 @@ fn show_defined_before(names: &[String], out: &mut Out) -> std::io::Result<()> {
     Ok(())
 }
 
-fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
+fn show(state: &KeyState, expects_boards: bool, out: &mut Out) -> std::io::Result<()> {
     let boards = counted(state.members, "board");
     writeln!(
         out,
@@ -372,7 +382,8 @@ fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
         )?;
     }
     // After a revocation, the only other key at hand may be the one that was ended.
-    if state.access == "keyed" && state.members <= 1 && state.revoked.is_empty() {
+    if state.access == "keyed" && state.members <= 1 && state.revoked.is_empty() && !expects_boards
+    {
         writeln!(
             out,
             "This board is alone, which is normal in a new ring. If it belongs to another ring \
@@ -412,6 +423,9 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
             out,
             "waiting to join: {name} at {at}; to admit it: roundel key accept {id}"
         )?;
+        if let Some(stops) = &asking.stops {
+            writeln!(out, "  {}", escaped(&cost_of_accepting(stops)))?;
+        }
     }
     if let Some(code) = &state.code {
         writeln!(out, "join code: {}", code.describe())?;

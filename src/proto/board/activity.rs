@@ -4,12 +4,16 @@
 
 use std::time::Duration;
 
+use super::context::Rule;
 use super::own::uses_own_keys;
 use super::{Board, Phase};
 use roundel_base::activity::{Activity, Wait};
-use roundel_base::call::{Call, CallError};
+use roundel_base::call::{Call, CallError, StrongCall};
 use roundel_base::id::Id;
+use roundel_base::item::Key;
 use roundel_base::member::Standing;
+use roundel_base::object::history::HistoryCall;
+use roundel_base::object::{FileCall, key};
 use roundel_base::pair::{Front, PairState};
 
 /// One board of two knows by then whether it waits, which has a gentler remedy than a removal.
@@ -25,7 +29,7 @@ impl Board {
     /// Returns this board's part in serving the ring's name and address.
     pub fn front(&self) -> Front {
         match (self.activity(), self.pair.front(&self.cx)) {
-            (Activity::Out, _) => Front::Other,
+            (Activity::Out | Activity::Waits(Wait::Choice), _) => Front::Other,
             _ if self.defers_to_former_ring() => Front::Other,
             (Activity::Waits(Wait::Acceptance), Front::Serving) => Front::Yielding,
             (_, elected) => elected,
@@ -43,15 +47,38 @@ impl Board {
                 "the boards are comparing the files that each has written alone; try again in a \
                  minute"
             }
+            Some(Activity::Waits(Wait::Choice)) if is_write(call) => {
+                "a removal by hand has made two rings, and this one takes no writes; choose \
+                 Accept on the web page of the ring that you want to keep, or see `roundel status`"
+            }
+            Some(Activity::Waits(Wait::Choice))
+                if matches!(call, Call::Forget { .. } | Call::CarryOn) =>
+            {
+                "the other boards are running, but a removal by hand has made two rings; choose \
+                 Accept on the web page of the ring that you want to keep, or see `roundel status`"
+            }
+            // The name that the client uses may turn out to mean another bucket.
+            _ if self.is_naming_buckets() && writes_file(call) => {
+                "this board is adding its buckets to the ring that it has joined; try again in a \
+                 minute"
+            }
             _ => return Ok(()),
         };
         Err(CallError::unavailable(reason))
+    }
+
+    fn is_naming_buckets(&self) -> bool {
+        let data = &self.cx.data;
+        (data.is_importing || self.cx.now.time < data.renamed_until)
+            && Rule::ImportStopsFileWrites.is_enforced()
     }
 
     /// Returns the activity if it refuses calls. Every call asks, so this visits no member.
     fn refusing(&self) -> Option<Activity> {
         if self.is_out() {
             return Some(Activity::Out);
+        } else if self.awaits_choice() {
+            return Some(Activity::Waits(Wait::Choice));
         }
         (self.cx.pair.state == PairState::Comparing).then_some(Activity::Waits(Wait::Comparison))
     }
@@ -81,6 +108,32 @@ impl Board {
             _ if holder_count == 2 && !offline.iter().all(is_decided) => Some(Wait::Decision),
             _ => (lacks_quorum && cx.files.is_raised).then_some(Wait::Quorum),
         }
+    }
+}
+
+/// Returns the ordinary or own key that a call writes.
+fn written_key(call: &Call) -> Option<&Key> {
+    match call {
+        Call::Put { key, .. } | Call::Remove { key, .. } | Call::Mutate { key, .. } => Some(key),
+        Call::File(
+            FileCall::WriteStrictly(item) | FileCall::History(HistoryCall::WriteAt(item)),
+        ) => Some(&item.key),
+        _ => None,
+    }
+}
+
+fn writes_file(call: &Call) -> bool {
+    let is_below = |letter| written_key(call).is_some_and(|it| key::rest(it, letter).is_some());
+    is_below(key::OBJECTS) || is_below(key::BUCKETS)
+}
+
+fn is_write(call: &Call) -> bool {
+    match call {
+        Call::Strong(
+            StrongCall::Transact(_) | StrongCall::Write { .. } | StrongCall::Lock { .. },
+        ) => true,
+        Call::Strong(StrongCall::Etcd(call)) => call.is_write(),
+        _ => written_key(call).is_some(),
     }
 }
 

@@ -130,6 +130,7 @@ impl Board {
             Call::AskIn => self.request_admission(id),
             Call::Refuse { id } => {
                 self.keys.refuse(id);
+                self.refuse_other_side(&id);
                 Ok(Some(self.key_state()))
             }
             Call::MakeCode => self.make_code().map(Some),
@@ -184,7 +185,7 @@ impl Board {
         }
     }
 
-    fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
+    pub(super) fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
         let removed = self.member.remove_board(&mut self.cx, id);
         let was_awaited = self.files.stop_awaiting(&mut self.cx, id);
         let reply = match removed {

@@ -8,8 +8,10 @@ use super::context::Phase;
 use super::link::session::LinkSession;
 use super::link::{LinkEvent, Received, State};
 use super::outbox::LinkId;
+use super::separation::needs_sides;
 use crate::keyring::Admission;
 use crate::session::link::LinkKeys;
+use crate::session::version::FEATURE_REMOVALS;
 use crate::session::{
     self, AuthenticatedPeer, Format, Handshake, HandshakeContext, HandshakeError, Step,
 };
@@ -42,7 +44,7 @@ impl Board {
     /// Returns whether the peer on a stream is authenticated.
     pub fn is_proved(&self, id: LinkId) -> bool {
         let link = self.links.links.get(&id);
-        link.is_some_and(|link| matches!(link.state, State::Up(_)))
+        link.is_some_and(|link| matches!(link.state, State::Up(_) | State::Sides(..)))
     }
 
     /// Records that the running image is no longer on trial, so that the board may be raised.
@@ -51,8 +53,10 @@ impl Board {
     }
 
     pub(super) fn new_handshake(&mut self, wanted: Option<&Id>) -> Handshake {
+        let mut versions = session::versions(self.cx.formats(), self.cx.has_aes_instructions);
+        versions.extend(self.cx.has_removals().then_some(FEATURE_REMOVALS));
         let hello = Hello {
-            versions: session::versions(self.cx.formats(), self.cx.has_aes_instructions),
+            versions,
             nonce: self.cx.rng.random(),
             public_key: self.signer.public_key().to_vec(),
             cluster_name: self.cx.settings.cluster_name.clone(),
@@ -93,6 +97,10 @@ impl Board {
                 Message::Code(step) => self.handle_code_step(id, &step),
                 _ => self.links.drop_link(&mut self.cx, id, true),
             },
+            Some(Received::Sides(Message::Rekey { number, sealed })) => {
+                self.handle_rekey(id, number, &sealed);
+            }
+            Some(Received::Sides(message)) => self.handle_side(id, message),
             Some(Received::Peer(peer, message)) => {
                 self.cx.detector.heard(self.cx.now.time, &peer);
                 match message {
@@ -132,6 +140,9 @@ impl Board {
         };
         let pairing_state = handshake.mine().door;
         if let Some(hello) = &hello {
+            if self.has_parted_from(hello) {
+                return self.links.drop_link(&mut self.cx, id, true);
+            }
             self.note_attempt(hello);
             self.note_closed_ring(hello);
             self.note_other_ring(hello, with_port(remote, hello.contact.endpoint.port()));
@@ -218,6 +229,8 @@ impl Board {
             true => (!self.keys.is_revoked(id)).then_some(Admission::Member),
             false => self.keys.admission(hello, key, mine, is_member),
         };
+        let admission =
+            admission.or_else(|| self.may_compare(hello, key).then_some(Admission::Separated));
         // A board that is out only listens for the news that its revocation came from a thief.
         admission.filter(|how| !self.is_out() || (*how == Admission::Member && key.is_none()))
     }
@@ -262,6 +275,7 @@ impl Board {
         };
         let endpoint = with_port(link.remote, hello.contact.endpoint.port());
         let pairing_state = handshake.mine().door;
+        let needs_sides = needs_sides(handshake.mine(), &hello);
         // A clone needs the current key before it gives up the identity that entitles it to that.
         let lacks_key = peer == self.cx.me && handshake.mine().kids.first() != hello.kids.first();
         let keys = keys.filter(|_| !lacks_key);
@@ -275,7 +289,7 @@ impl Board {
         {
             self.keys.readmit(&peer);
         }
-        self.cx.too_old.forget(&peer);
+        self.cx.too_old.retain(|it| it.0 != peer);
         let up = keys.is_some();
         if up && Format::of(&hello) > Format::Keys && !self.follow_raised(&hello) {
             return self.links.drop_link(&mut self.cx, id, true);
@@ -297,6 +311,7 @@ impl Board {
                 credential: None,
                 is_same_ring: (hello.cluster.as_ref())
                     .is_some_and(|it| self.cx.is_own_ring(&it.id)),
+                has_removals: hello.versions.contains(&FEATURE_REMOVALS),
                 is_confirmed: hello.door == PairingState::Shut,
                 is_untrusted: kid.is_some_and(|kid| self.keys.is_compromised(&kid)),
                 privacy_sent: None,
@@ -304,6 +319,11 @@ impl Board {
             if !up {
                 link.state = State::Pairing(peer);
             }
+        }
+        if up && needs_sides {
+            return self.send_side(id, hello);
+        } else if admission == Admission::Separated {
+            return self.links.drop_link(&mut self.cx, id, true);
         }
         self.start_link(id, hello, kid);
         self.begin_code(id, pairing_state);
@@ -325,7 +345,7 @@ impl Board {
     }
 
     /// Sends the first messages after the hello. `kid` names the key that both boards have proved.
-    fn start_link(&mut self, id: LinkId, hello: Hello, kid: Option<Kid>) {
+    pub(super) fn start_link(&mut self, id: LinkId, hello: Hello, kid: Option<Kid>) {
         let (peer, unconfirmed) = (hello.contact.id, hello.door != PairingState::Shut);
         let Some(kid) = kid else {
             return self.send_key(id, unconfirmed);
@@ -338,6 +358,7 @@ impl Board {
             self.send_key(id, unconfirmed);
         }
         self.clear_exclusions(&peer);
+        self.end_separation_from(&peer);
         self.keys.record_joined(&peer, &kid);
         self.check_paired_members(&peer);
         self.send_privacy(id);

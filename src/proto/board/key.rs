@@ -261,7 +261,9 @@ impl Board {
         let is_unverified = match session.admission {
             Admission::Member => !self.cx.is_partial() && self.keys.is_unknown(&peer),
             Admission::Window => !self.keys.is_pairing(),
-            Admission::Asked | Admission::Accepted | Admission::Code => false,
+            Admission::Asked | Admission::Accepted | Admission::Code | Admission::Separated => {
+                false
+            }
         };
         is_unverified || self.keys.is_revoked(&peer) || self.is_out()
     }
@@ -319,7 +321,10 @@ impl Board {
             _ => session.revoked,
         };
         if !(next || revoked != session.revoked || is_new && session.last_key_sent != state)
-            || matches!(session.admission, Admission::Asked | Admission::Code)
+            || matches!(
+                session.admission,
+                Admission::Asked | Admission::Code | Admission::Separated
+            )
             || self.keys.is_open()
             || (session.keys.is_none() && session.is_confirmed && self.keys.is_imported())
         {
@@ -481,11 +486,13 @@ impl Board {
         let Some(link) = self.links.links.get(&id) else {
             return false;
         };
-        match (&link.state, &link.session) {
-            (State::Pairing(peer), Some(session)) if session.kids.contains(&kid) => {
+        match (&link.state, link.peer(), &link.session) {
+            (State::Pairing(_) | State::Sides(..), Some(peer), Some(session))
+                if session.kids.contains(&kid) =>
+            {
                 self.key_store
                     .reconnects
-                    .push_back((session.endpoint, *peer));
+                    .push_back((session.endpoint, peer));
                 self.links.links.remove(&id);
                 self.cx.out.links.push_back(LinkCommand::Close(id));
                 self.cx.out.transmits.retain(|it| it.to != Route::Link(id));

@@ -121,6 +121,7 @@ impl Board {
             IntegrityMessage::Reached(it) => self.member.lineage.on_reached(cx, from, it),
             IntegrityMessage::Seen(it) => self.member.check_lineage(cx, from, it),
             IntegrityMessage::Weight(it) => self.compare_weights(from, it.ring, Some(*it)),
+            IntegrityMessage::Side(_) => cx.counters.count("frames_misplaced"),
             message => self.integrity.handle(cx, from, message),
         }
     }
@@ -133,7 +134,9 @@ impl Board {
                 self.member.lineage.on_loss(&mut self.cx);
             }
             DataEvent::TakenFrom(_) => self.program.prepare_for_ring(&mut self.cx),
-            DataEvent::WasOutside => self.strong.retire_own_log(&mut self.cx),
+            DataEvent::Accepted(..) | DataEvent::Yielding(_) => {
+                self.bucket.fail_file_operations(&mut self.cx)
+            }
             DataEvent::RolledBack => self.strong.handle_rollback(&mut self.cx),
             _ => {}
         }

@@ -84,6 +84,7 @@ mod privacy;
 mod reset;
 mod rotation;
 mod routing;
+mod separation;
 mod storage;
 mod survivor;
 mod tag;
@@ -152,6 +153,7 @@ pub struct Board {
     outsiders: outsider::OutsiderState,
     exclusions: exclusion::Exclusions,
     reset: reset::Reset,
+    separation: separation::Separation,
     privacy: privacy::PrivacySync,
     rotation: Option<rotation::Rotation>,
     join_code: code::CodeJoin,
@@ -203,6 +205,7 @@ impl Board {
             outsiders: outsider::OutsiderState::default(),
             exclusions: exclusion::Exclusions::default(),
             reset: reset::Reset::default(),
+            separation: separation::Separation::default(),
             rotation: None,
             join_code: code::CodeJoin::default(),
             fingerprint: Fingerprint::new(me, roundel_base::rng::seeded(detector_seed, 2)),
@@ -257,12 +260,11 @@ impl Board {
         high_water: Option<Stamp>,
     ) {
         self.cx.now = now;
-        if let Some(stamp) = high_water {
-            self.cx.clock = Hybrid::restored(stamp);
-        }
+        high_water.inspect(|it| self.cx.clock = Hybrid::restored(*it));
         let mut metas: BTreeMap<String, Bytes> = metas.into_iter().collect();
         self.open_exclusions(&metas);
         self.open_former_ring(&metas);
+        self.open_separation(&metas);
         let former = self.open_identity(&mut metas);
         let damage = metas.remove(META_DAMAGE);
         let had_others = metas.remove(META_OTHERS).is_some();

@@ -142,7 +142,8 @@ impl Board {
                 self.program.compare_with(&mut self.cx, &id);
             }
             Notice::OtherRing(id, ring) => self.compare_weights(id, ring, None),
-            Notice::RingChanged => self.program.prepare_for_ring(&mut self.cx),
+            Notice::RingChanged { has_parted: true } => self.program.keep_revocations(&mut self.cx),
+            Notice::RingChanged { .. } => self.program.prepare_for_ring(&mut self.cx),
             Notice::ContactLearnt(contact) => self.routing.learn(*contact),
             Notice::PeerOnline(id) => {
                 self.pair.on_reachable(&mut self.cx, &id);
@@ -161,11 +162,15 @@ impl Board {
                     .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
             Notice::RingResumed => {
+                self.drop_uncompared_links(None);
                 self.resume_ring();
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
-            Notice::RingEntered { sponsor, anew } => self.join_ring_at(sponsor, anew),
+            Notice::RingEntered { sponsor, anew } => {
+                self.drop_uncompared_links(Some(sponsor));
+                self.join_ring_at(sponsor, anew);
+            }
             Notice::RingLeft { orderly } => {
                 self.strong.handle_left(&mut self.cx);
                 self.routing.leave(orderly)

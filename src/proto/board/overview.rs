@@ -158,7 +158,7 @@ impl Board {
         problems.extend(keys.map(|it| Disk::KeysNotSaved(it).into()));
         let mut health = Health {
             handover_pending,
-            under_replicated,
+            under_replicated: under_replicated.keys,
             filling: self.resyncing(),
             risk: self.risk(members, settled),
             problems,
@@ -242,7 +242,8 @@ impl Board {
         let offline_boards = storage_members.clone().filter(|m| !m.alive);
         let offline_boards: Vec<String> = offline_boards.map(|m| self.cx.name_of(&m.id)).collect();
         let resyncing = self.resyncing();
-        let (handover_pending, under_replicated) = self.repair.handoff.pending();
+        let (handover_pending, lacking) = self.repair.handoff.pending();
+        let under_replicated = lacking.items;
         let left = handover_pending.saturating_add(under_replicated);
         let unproven = self.integrity.risk(&self.cx);
         if storage_members.count() < 2 {

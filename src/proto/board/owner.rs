@@ -32,12 +32,16 @@ impl Board {
         self.settle();
     }
 
-    /// Discards the credential after this board has adopted another ring's key. `key_link` is the
-    /// link that delivered that key.
-    pub(super) fn clear_credential(&mut self, key_link: LinkId) {
+    pub(super) fn discard_credential(&mut self) {
         self.owner = None;
         let events = &mut self.cx.out.events;
         events.retain(|event| !matches!(event, Event::OwnerChanged(_)));
+    }
+
+    /// Discards the credential after this board has adopted another ring's key. `key_link` is the
+    /// link that delivered that key.
+    pub(super) fn clear_credential(&mut self, key_link: LinkId) {
+        self.discard_credential();
         for link in self.links.links.values_mut() {
             if let Some(session) = &mut link.session {
                 session.is_untrusted = true;

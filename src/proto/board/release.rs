@@ -16,22 +16,12 @@ use roundel_wire::peer::Hello;
 /// The boards that are reported at a time.
 const BOARDS_MAX: usize = 16;
 
-/// The refused boards, each with the time of its last hello. The latest comes last.
-#[derive(Debug, Default)]
-pub(super) struct TooOld(Vec<(Id, Name, Time)>);
-
-impl TooOld {
-    pub(super) fn forget(&mut self, board: &Id) {
-        self.0.retain(|it| it.0 != *board);
-    }
-}
-
 impl Context {
     /// Returns whether a member still runs, but is refused. The roster must confirm what its hello
     /// says, because this stops its removal and rolls an update back.
     pub(super) fn runs_too_old(&self, id: &Id) -> bool {
         let is_running = |at| self.is_online(id) || self.is_recent(at);
-        (self.too_old.0.iter()).any(|it| it.0 == *id && is_running(it.2))
+        (self.too_old.iter()).any(|it| it.0 == *id && is_running(it.2))
             && self.is_member(id)
             && self.roster_contact(id).is_some_and(predates_last_release)
     }
@@ -47,11 +37,11 @@ impl Board {
             return;
         }
         let boards = &mut self.cx.too_old;
-        boards.forget(&id);
-        if boards.0.len() >= BOARDS_MAX {
-            boards.0.remove(0);
+        boards.retain(|it| it.0 != id);
+        if boards.len() >= BOARDS_MAX {
+            boards.remove(0);
         }
-        boards.0.push((id, name, self.cx.now.time));
+        boards.push((id, name, self.cx.now.time));
     }
 
     /// Reports the refused boards that are still running.
@@ -60,7 +50,7 @@ impl Board {
         let is_running = |(id, _, at): &&(Id, Name, Time)| {
             cx.runs_too_old(id) || cx.is_recent(*at) && !cx.is_linked(id)
         };
-        let mut running = Vec::from_iter(cx.too_old.0.iter().filter(is_running));
+        let mut running = Vec::from_iter(cx.too_old.iter().filter(is_running));
         running.sort_by_key(|it| it.0);
         let boards = running.iter();
         let problem = Release::TooOld {

@@ -97,7 +97,9 @@ impl Board {
             name: asking.name.clone(),
             endpoint: asking.endpoint,
             ago: self.cx.now.time.since(asking.at),
+            stops: self.is_removed_by_hand(id).then(Vec::new),
         });
+        let asking = asking.chain(self.separated_boards());
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         Reply::Keys(Box::new(KeyView {
             access: self.keys.access(),
@@ -117,6 +119,11 @@ impl Board {
 
     /// Admits a board that has requested to join, or will do so.
     pub(super) fn accept(&mut self, id: Id) -> Result<Reply, CallError> {
+        if !self.keys.is_revoked(&id)
+            && let Some(result) = self.accept_other_side(&id)
+        {
+            return result;
+        }
         if self.keys.is_open() {
             return Err(Rejection::OpenClusterAcceptsAll.into());
         }
@@ -500,14 +507,10 @@ impl Board {
             for id in absent {
                 self.expel_board(id);
             }
+        } else if is_same_ring {
+            self.leave_side(&[]);
         } else {
             self.member.yield_cluster(&mut self.cx);
-            if is_same_ring {
-                // The two sides may have declared each other down, which only a renewal undoes.
-                let renewal = self.cx.detector.me().renewal + 1;
-                self.member.reset_detector(&mut self.cx, renewal);
-                self.member.contact_changed(&mut self.cx);
-            }
         }
     }
 

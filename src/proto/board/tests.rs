@@ -128,3 +128,17 @@ fn member_that_is_too_old_is_removed_only_once_it_is_silent() {
     world.run_for(grace * 2);
     assert!(!world.board(0).cx.is_member(&id));
 }
+
+impl World {
+    /// Removes a board by hand as 0.2.0 did, without the mark in its entry.
+    pub(in crate::board) fn remove_unmarked(&mut self, at: usize, id: roundel_base::id::Id) {
+        self.with_board(at, |board, now| {
+            board.cx.now = now;
+            let entry = board.cx.roster_entry(&id).unwrap().clone();
+            board.member.remove_offline(&mut board.cx, entry);
+            board.files.stop_awaiting(&mut board.cx, &id);
+            board.strong.declare_lost(&mut board.cx, &id);
+            board.settle();
+        });
+    }
+}

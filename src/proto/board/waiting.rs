@@ -68,7 +68,7 @@ impl Board {
             is_released: self.keys.is_released(),
             has_pairing_key: self.keys.has_pairing_key(),
             is_left_behind: closed.any(|(id, _)| self.cx.is_member(id)),
-            waiting_count: self.waiting_boards().count(),
+            waiting_count: self.waiting_boards().count() + self.separated_boards().count(),
             excluded_count: self.running_outside_count(),
             other_ring_count: self.other_ring_count(),
         }

@@ -184,7 +184,8 @@ impl Board {
             return;
         };
         // Only the former ring knows which of a departed board's records were removed since.
-        let is_returning = self.cx.data.former_ring.is_some_and(|it| it.0 == other);
+        let is_returning =
+            self.cx.data.former_ring.is_some_and(|it| it.0 == other) || ring.has_parted_from(other);
         let creator = self.keys.creator().filter(|_| self.keys.is_confirmed());
         let mine = Weight {
             ring,

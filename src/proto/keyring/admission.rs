@@ -22,6 +22,9 @@ pub enum Admission {
     Accepted,
     /// One side must prove a one-time code. No key is sent in either direction before that.
     Code,
+    /// The peer was removed by hand, and holds the previous key. The boards only compare their
+    /// sides, and send no key before the owner has chosen.
+    Separated,
 }
 
 /// A board's pending request to join.

@@ -6,6 +6,7 @@
 //! when a board
 //!
 //! - takes the key of another ring, from a board of that ring or from a board it had paired with,
+//! - is accepted by the other side of its ring, after a removal by hand,
 //! - starts with a key file that differs from its stored key, or
 //! - learns of a confirmation or a revocation that it missed.
 
@@ -49,7 +50,7 @@ impl Keys {
 
     /// Voids what was granted on this board. A private board stays private until its ring sends
     /// the ring's own value.
-    pub(super) fn void_authority(&mut self) {
+    pub(crate) fn void_authority(&mut self) {
         self.generation += 1;
         self.accepted.clear();
         self.refused.clear();

@@ -237,7 +237,7 @@ impl Keys {
             // The owner may have confirmed this board's key since the hello.
             Admission::Window => precedes && !self.confirmed,
             Admission::Asked => !self.confirmed,
-            Admission::Accepted | Admission::Code => false,
+            Admission::Accepted | Admission::Code | Admission::Separated => false,
         };
         if adopts {
             self.adopt(now, key, offer, lineage, sender);

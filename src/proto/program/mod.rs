@@ -246,6 +246,22 @@ impl Definitions {
         });
     }
 
+    /// Like [`Definitions::retain`], but keeps what was revoked or withdrawn. Each credential
+    /// becomes the revocation of its earlier versions, which it may have replaced.
+    pub(crate) fn retain_with_revocations(&mut self, is_wanted: &dyn Fn(&Slot) -> bool) {
+        self.entries
+            .retain(|wire_slot, it| match decode_slot(wire_slot) {
+                Some(slot) if slot.is_credential() => {
+                    if it.body.take().is_some() {
+                        it.version.stamp.0 = it.version.stamp.0.saturating_sub(1);
+                    }
+                    true
+                }
+                Some(slot) if it.body.is_none() => slot.is_publication(),
+                slot => slot.is_some_and(|it| is_wanted(&it)),
+            });
+    }
+
     /// Returns the version of a slot's definition, or `None` if it has none.
     pub fn version(&self, slot: &Slot) -> Option<Version> {
         let stored = self.entries.get(&encode_slot(slot))?;

@@ -24,6 +24,7 @@
 //! wins. `proto/placement` derives the replicas from the roster.
 
 pub mod absence;
+pub(crate) mod side;
 
 use serde::{Deserialize, Serialize};
 
@@ -260,6 +261,12 @@ impl Roster {
             .values()
             .filter(|it| it.standing == Standing::Forgotten)
             .count()
+    }
+
+    /// Returns whether a board is removed, or has ever been by hand.
+    pub(crate) fn has_removals(&self) -> bool {
+        (self.entries.values())
+            .any(|it| it.standing == Standing::Forgotten || it.hand_removals() > 0)
     }
 
     /// Returns whether a board is a storage member.

@@ -1,5 +1,5 @@
 //! The numbers that a board lists in its hello: its protocol, the store formats that it can work
-//! with, and features of its processor. A board ignores a number that it does not know.
+//! with, and its features. A board ignores a number that it does not know.
 //!
 //! A release speaks its own protocol and that of the last release ([`crate::migrate::hello`]).
 
@@ -12,6 +12,8 @@ use roundel_wire::peer::Hello;
 pub const PROTOCOL: u8 = 11;
 /// Listed by a board whose processor has AES instructions. Features start at this number.
 pub const FEATURE_AES: u8 = 128;
+/// Listed by a board whose roster has a removal (`board/separation`).
+pub(crate) const FEATURE_REMOVALS: u8 = 129;
 
 /// The format of a ring's stores. Two boards link only if both can have the same one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

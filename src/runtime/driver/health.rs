@@ -22,7 +22,7 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
     if health.store.is_empty() || status.state != State::Open {
         health.store = status.state.as_str().to_owned();
     }
-    // The count includes the records and blocks of files, which are no items.
+    // Keys may have been removed since they were counted.
     health.under_replicated = health.under_replicated.min(status.items);
     let problems = store_problems(&status, store.unreadable());
     let is_full = problems

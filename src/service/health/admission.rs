@@ -86,11 +86,22 @@ impl Visitors {
             board: Board::new(it.id, Some(it.name.as_str())),
             address: it.endpoint.ip(),
         };
-        if !self.waiting.is_empty() {
+        let (separated, waiting): (Vec<_>, Vec<_>) =
+            self.waiting.iter().partition(|it| it.stops.is_some());
+        if let Some(first) = separated.first() {
+            let boards = Vec::from_iter(separated.iter().copied().map(waiter));
+            (report.undecided).extend(boards.iter().map(|it| format!("{OUTAGE}{}", it.board)));
+            report.add(Membership::Separated {
+                boards,
+                stops: first.stops.clone().unwrap_or_default(),
+                is_waiting: report.overview.activity == Activity::Waits(Wait::Choice),
+            });
+        }
+        if !waiting.is_empty() {
             let problems = &report.overview.health.problems;
             let has_empty_disk = problems.contains(&Membership::AwaitsRingEmpty.into());
             report.add(Membership::Waiting {
-                boards: self.waiting.iter().map(waiter).collect(),
+                boards: waiting.into_iter().map(waiter).collect(),
                 has_empty_disk,
             });
         }

@@ -34,7 +34,7 @@ pub(super) fn add_stoppage(report: &mut Report) {
         Wait::Comparison => Outage::Comparing,
         Wait::Quorum if has_lost_all_replicas(overview) => Outage::AllReplicasOffline,
         Wait::Quorum => Outage::NoQuorum,
-        Wait::Ring | Wait::Acceptance | Wait::Decision => return,
+        Wait::Ring | Wait::Acceptance | Wait::Choice | Wait::Decision => return,
     });
 }
 

@@ -15,12 +15,18 @@ use super::purchase::Disks;
 use super::report::Report;
 use roundel_base::health::Board;
 use roundel_base::health::{
-    Disk, FULL_KEY, LOW_KEY, Lack, NOTICE, Problem, Room, SECOND_KEY, THIRD_KEY, Trash,
+    Disk, FULL_KEY, LOW_KEY, Lack, NEEDED_KEY, NOTICE, Problem, Room, SECOND_KEY, THIRD_KEY, Trash,
 };
 
 /// Adds the problems of the files, from the survey and from the boards that have reported full.
 pub(super) fn add_problems(report: &mut Report) {
-    let keys = [SECOND_KEY, THIRD_KEY, &format!("{NOTICE}{THIRD_KEY}")].map(|it| format!("{it}$"));
+    let keys = [
+        SECOND_KEY,
+        THIRD_KEY,
+        NEEDED_KEY,
+        &format!("{NOTICE}{THIRD_KEY}"),
+    ]
+    .map(|it| format!("{it}$"));
     // An offline board reports nothing about its room.
     if !report.room.has_all_answers() {
         report.undecided.extend(keys);
@@ -56,6 +62,10 @@ pub(super) fn add_problems(report: &mut Report) {
             .then(|| Lack::SecondSoon(report.room.two_replica_bytes())),
     };
     report.add_all(second.map(|lack| problem(lack, |it| it.for_second_replica())));
+    if full.len() > 1 && others.len() > 1 && report.room.has_all_answers() {
+        let boards = full.iter().map(|it| Board::parse(&it.name));
+        report.add(Room::NeedsFullBoards(boards.collect()));
+    }
     if others.len() != 2 || copies < 3 {
         return;
     }

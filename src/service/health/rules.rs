@@ -42,6 +42,25 @@ const RULES: &[Rule] = &[
             })
         ) && follows_from_outage(other)
     }),
+    // The boards of the other ring run, and the owner's choice ends every wait for them.
+    (Hides, |it, other| {
+        let P::Membership(Membership::Separated {
+            boards, is_waiting, ..
+        }) = it
+        else {
+            return false;
+        };
+        match other {
+            P::Outage(Outage::Offline(Offline { board, .. }))
+            | P::Outage(Outage::Removed { board, .. } | Outage::Awaited(board))
+                if boards.iter().any(|it| it.board == *board) =>
+            {
+                true
+            }
+            P::Outage(Outage::AwaitsPeer) => true,
+            _ => *is_waiting && follows_from_outage(other),
+        }
+    }),
     // Boards that it accepted would form a second ring with it.
     (Hides, |it, other| {
         use Membership::{Asking, OtherKey, RevokedBoardRuns, Waiting};

@@ -243,7 +243,7 @@ pub(super) const METHODS: &[Method] = &[
         FileMethod::GetFileState,
         &[],
         "{raised, bytes, room_bytes, writable_bytes, limited_by, under_replicated_bytes, \
-         bytes_by_replicas, room_by_replicas, full_boards, accepts_two_replicas, \
+         bytes_by_replicas, estimated, room_by_replicas, full_boards, accepts_two_replicas, \
          freeing_waits_for, awaited, damaged_buckets, \
          unfinished_bytes, history_bytes}",
         "Reports the space that files take, the room that is left, and missing replicas.",

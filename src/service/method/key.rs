@@ -20,7 +20,8 @@ use super::shape::{FingerprintRow, json, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
 
 const RESULT: &str = "{access, kid, epoch, previous?, next?, window_s, members, \
-                      fingerprint, fingerprint_note?, asking: [{id, name, addr, port, ago_s}], \
+                      fingerprint, fingerprint_note?, \
+                      asking: [{id, name, addr, port, ago_s, stops?}], \
                       code?: {left_s, attempts}, revoked: […], waiting: […], \
                       defined_before?: […], tls_pin, private}";
 
@@ -282,6 +283,8 @@ struct AskingRow<'a> {
     addr: String,
     port: u16,
     ago_s: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stops: Option<&'a [String]>,
 }
 
 #[derive(Serialize)]
@@ -395,6 +398,7 @@ fn encode_state(env: &Environment, reply: Reply, is_rotation: bool) -> Outcome {
             addr,
             port,
             ago_s: asking.ago.as_secs(),
+            stops: asking.stops.as_deref(),
         }
     });
     json(&StateRow {

@@ -20,7 +20,7 @@ use crate::{Failure, Service};
 pub(crate) struct Table(Kind, &'static str);
 
 impl Table {
-    pub(crate) const TOKENS: Table = Table(Kind::Token, "token/");
+    pub(crate) const TOKENS: Table = Table(Kind::Token, program::TOKENS);
     pub(crate) const CERTIFICATE: Table = Table(Kind::Token, program::CERTIFICATE);
     pub(crate) const AUTHORITIES: Table = Table(Kind::Token, "token//authority/");
     pub(crate) const SHARE_SALT: Table = Table(Kind::Token, program::SHARE_SALT);
@@ -36,13 +36,13 @@ impl Table {
     pub(crate) const EXPOSED_VALUES: Table = Table(Kind::Token, "token//exposed-values");
     pub(crate) const BACKUPS: Table = Table(Kind::Token, "token//backup/");
     pub(crate) const BACKUP_DECISIONS: Table = Table(Kind::Token, "token//backup-decision/");
-    pub(crate) const PUBLISHED: Table = Table(Kind::Token, "token//published/");
+    pub(crate) const PUBLISHED: Table = Table(Kind::Token, program::PUBLISHED);
     pub(crate) const WITHHELD: Table = Table(Kind::Token, "token//withheld");
-    pub(crate) const HOOKS: Table = Table(Kind::Hook, "hook/");
+    pub(crate) const HOOKS: Table = Table(Kind::Hook, program::HOOKS);
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
     pub(crate) const LABELS: Table = Table(Kind::Label, "label/");
-    pub(crate) const S3_KEYS: Table = Table(Kind::S3Key, "s3/");
+    pub(crate) const S3_KEYS: Table = Table(Kind::S3Key, program::S3_KEYS);
     pub(crate) const PUBLIC_BUCKETS: Table = Table(Kind::PublicBucket, program::PUBLIC_BUCKETS);
 
     fn slot(&self, name: &str) -> Option<Slot> {

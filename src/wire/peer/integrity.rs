@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, Checkpoint, DamagedFile, DataState};
-use roundel_base::member::{ClusterId, IncarnationId};
+use roundel_base::member::{ClusterId, Entry, IncarnationId};
 use roundel_base::pair::PairStatus;
+use roundel_base::program::CredentialState;
 use roundel_base::version::Stamp;
 
 /// A message about integrity. `proto/board/integrity` describes the protocol.
@@ -31,6 +32,34 @@ pub enum IntegrityMessage {
     Seen(Checkpoint),
     /// The weight of the sender's ring, for a board of another ring.
     Weight(Box<Weight>),
+    /// The first message on a link between two boards that may have been separated.
+    Side(Box<Side>),
+}
+
+/// The evidence by which two boards with one ring id decide whether they are in two rings, and
+/// which of those goes on serving.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Side {
+    /// The sender.
+    pub board: Id,
+    /// The other members that are online there.
+    pub others: Vec<Id>,
+    /// The sender's roster.
+    pub entries: Vec<Entry>,
+    /// The sender has accepted the receiver.
+    pub accepts: bool,
+    /// The sender has lost its last comparison.
+    pub was_outranked: bool,
+    /// The sender serves the files alone, as one board of two.
+    pub is_mandated: bool,
+    /// The time since the sender started.
+    pub uptime_ms: u64,
+    /// The sender's ring has an owner, who has to choose.
+    pub has_owner: bool,
+    /// The credentials of the sender's ring.
+    pub credentials: Vec<CredentialState>,
+    /// The timestamp up to which the sender has received the receiver's records.
+    pub horizon: Option<Stamp>,
 }
 
 /// The evidence by which two rings decide which of them stays in a merge.

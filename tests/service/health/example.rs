@@ -59,6 +59,18 @@ fn removed(is_awaited: bool, has_successor: bool) -> Outage {
     }
 }
 
+fn separated(stops: &[&str], is_waiting: bool) -> Membership {
+    let address = [192, 168, 1, 31].into();
+    Membership::Separated {
+        boards: vec![Waiter {
+            board: board("shed"),
+            address,
+        }],
+        stops: Vec::from_iter(stops.iter().map(|it| (*it).to_owned())),
+        is_waiting,
+    }
+}
+
 fn waiting(name: &str) -> Membership {
     let address = [192, 168, 1, 31].into();
     Membership::Waiting {
@@ -134,7 +146,8 @@ fn membership() -> Vec<Problem> {
         NotAdmitted("its cluster key differs".into()), Unreached(board("barn"), endpoint),
         Cloned(endpoint), Quarantined, AwaitsRing(vec![board("shed")], Duration::from_secs(540)),
         AwaitsRingEmpty, Revoked, LacksKey, Asking { companions: vec![], is_left_behind: false },
-        waiting("barn"), RevokedBoardRuns(board("barn")),
+        waiting("barn"), separated(&["laptop"], false), separated(&[], true),
+        RevokedBoardRuns(board("barn")),
         OtherKey(board("shed")), other(MergeStep::JoinHere), other(MergeStep::ImportEverywhere),
     ])
 }
@@ -168,7 +181,8 @@ fn storage() -> Vec<Problem> {
         .map(|lack| Room::Replicas { lack, board: shed(), purchase: purchase.clone() });
     let effects = [TrashEffect::WillStopBucket, TrashEffect::StopsBucket, TrashEffect::FillsRing];
     [all(disks), all(data), all([Fullness::Low, Fullness::Full].map(short)),
-        all(effects.map(trash)), all(lacks)].concat()
+        all(effects.map(trash)), all(lacks),
+        all([Room::NeedsFullBoards(vec![board("barn"), shed()])])].concat()
 }
 
 #[rustfmt::skip]

@@ -78,6 +78,7 @@ impl Faults {
                 name: "attic".parse().unwrap(),
                 endpoint: "10.0.0.9:38400".parse().unwrap(),
                 ago: SECOND,
+                stops: None,
             }),
             Reply::OtherRings(it) => {
                 let board = roundel_base::id::Id::of(b"attic");

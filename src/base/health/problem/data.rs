@@ -193,7 +193,8 @@ fn renamed(key: &str, remark: &Remark) -> Alert {
                     "A board that joined has brought a second bucket {from}, which is now called \
                      {to}"
                 ),
-                "Both are complete, so check which of them your programs and backups should use.",
+                "Check which of the two your programs should use, and repeat any backup that was \
+                 running.",
                 format!(
                     "A program that still names {from} reaches this ring's own bucket. {DISMISS}"
                 ),

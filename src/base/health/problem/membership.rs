@@ -52,6 +52,14 @@ pub enum Membership {
         boards: Vec<Waiter>,
         has_empty_disk: bool,
     },
+    /// A removal by hand has made these boards another ring.
+    Separated {
+        boards: Vec<Waiter>,
+        /// The credentials that their acceptance ends.
+        stops: Vec<String>,
+        /// This board refuses writes meanwhile.
+        is_waiting: bool,
+    },
     RevokedBoardRuns(Board),
     /// A member runs with another cluster key.
     OtherKey(Board),
@@ -231,6 +239,11 @@ impl Membership {
                 boards,
                 has_empty_disk,
             } => waiting(boards, *has_empty_disk),
+            Membership::Separated {
+                boards,
+                stops,
+                is_waiting,
+            } => separated(boards, stops, *is_waiting),
             Membership::RevokedBoardRuns(board) => {
                 let wording = Wording::new(
                     format!("The revoked board {board} is running on this network"),
@@ -303,6 +316,40 @@ fn waiting(boards: &[Waiter], has_empty_disk: bool) -> Alert {
         details,
     );
     Alert::new("boards_waiting", K::BoardWaiting, "waiting", wording).with(Action::AcceptBoard)
+}
+
+/// Says what it costs to accept a board that a removal by hand has separated.
+pub fn cost_of_accepting(stops: &[String]) -> String {
+    let names = Vec::from_iter(stops.iter().map(|it| format!("{it:?}"))).join(", ");
+    let mut text = "This ring then stays as it is. The other only adds its keys and files, and \
+                    gives up its password, tokens, S3 keys, scripts and settings."
+        .to_owned();
+    if !stops.is_empty() {
+        text += &format!(" The backups and programs with these keys or tokens stop: {names}.");
+    }
+    text
+}
+
+fn separated(boards: &[Waiter], stops: &[String], is_waiting: bool) -> Alert {
+    let names = (boards.iter()).map(|it| format!("{} at {}", it.board, it.address));
+    let effect = match is_waiting {
+        true => "so this one takes no writes",
+        false => "so the two share no data",
+    };
+    let first = boards.first().map(|it| it.board.argument());
+    let wording = Wording::new(
+        format!(
+            "A removal has put {} in another ring, {effect}",
+            some_of(names, boards.len())
+        ),
+        "Choose Accept on the web page of the ring that you want to keep.",
+        format!(
+            "To keep this one, you can also run `roundel key accept {}` here. {}",
+            first.unwrap_or_default(),
+            cost_of_accepting(stops)
+        ),
+    );
+    Alert::new("rings_separated", K::BoardWaiting, "separated", wording).with(Action::AcceptBoard)
 }
 
 /// The other board is not authenticated, so every step depends on the owner knowing it.

@@ -14,6 +14,7 @@ pub const LOW_KEY: &str = "history";
 pub const FULL_KEY: &str = "ring full";
 pub const SECOND_KEY: &str = "second replica";
 pub const THIRD_KEY: &str = "third replica";
+pub const NEEDED_KEY: &str = "full boards";
 /// The prefix of the keys about a bucket's trash.
 pub const TRASH_KEY: &str = "trash ";
 
@@ -21,6 +22,8 @@ pub const TRASH_KEY: &str = "trash ";
 pub enum Room {
     Short(Shortage),
     Trash(LargeTrash),
+    /// These full boards hold the lists of files, which the boards with room could do alone.
+    NeedsFullBoards(Vec<Board>),
     /// New files lack a replica, or soon will, until `board` gets a disk. `purchase` is the
     /// sentence that says which.
     Replicas {
@@ -111,6 +114,19 @@ impl Room {
         let (alert, purchase) = match self {
             Room::Short(it) => (it.describe(), &it.purchase),
             Room::Trash(it) => return it.describe(),
+            Room::NeedsFullBoards(boards) => {
+                let wording = Wording::new(
+                    format!(
+                        "{} are full, but all backups stop while two of them are off",
+                        reader.list(boards)
+                    ),
+                    "Retire all but one of them, or give them disks.",
+                    "They take no more files, but still keep a share of the lists of files. Choose \
+                     Retire on the web page, or run `roundel leave` on the board.",
+                );
+                let alert = Alert::new("full_boards_needed", K::DiskSmall, NEEDED_KEY, wording);
+                return alert.with(Action::RetireBoard);
+            }
             Room::Replicas {
                 lack,
                 board,

@@ -81,7 +81,8 @@ impl Script {
                 let quoted = Vec::from_iter(names.iter().map(|name| format!("{name:?}")));
                 let wording = Wording::new(
                     "Some of your methods do not run, because built-in methods have their names",
-                    "Save each under another name, change the rules and routes that name it, and remove it.",
+                    "Save each under another name, change the rules and routes that name it, and \
+                     remove it.",
                     format!("They are kept: {}.", quoted.join(", ")),
                 );
                 Alert::new("names_taken", K::Script, "NamesTaken", wording)

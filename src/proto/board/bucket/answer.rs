@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::board::context::DataEvent;
+use roundel_base::object::key;
 
 /// Enough for an operation during which its coordinator and two replicas change their addresses.
 const RESENDS_MAX: u32 = 4;
@@ -309,6 +310,16 @@ impl Bucket {
             .collect();
         for id in waiting {
             self.retry_operation(cx, id);
+        }
+    }
+
+    /// Fails the clients' operations on files, because this board is leaving its ring. In the next
+    /// one, their names may mean another bucket.
+    pub(in crate::board) fn fail_file_operations(&mut self, cx: &mut Context) {
+        let on_files = (self.operations.running.iter())
+            .filter(|(_, it)| it.call.is_some() && key::rest(&it.key, key::OBJECTS).is_some());
+        for id in Vec::from_iter(on_files.map(|it| *it.0)) {
+            self.fail(cx, id, 0, 0);
         }
     }
 

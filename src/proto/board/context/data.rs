@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use roundel_base::id::Id;
 use roundel_base::integrity::FileReplicaChoice;
 use roundel_base::member::{ClusterId, Entry};
+use roundel_base::time::Time;
 use roundel_base::version::Stamp;
 
 /// The reason why a board sets its records aside.
@@ -57,8 +58,6 @@ pub(in crate::board) enum DataEvent {
     SettingAside(AsideReason),
     /// The board leaves its ring for this one, and must set its records aside first.
     Yielding(ClusterId),
-    /// This board has carried on without the side that stays the ring, and has been removed there.
-    WasOutside,
     /// Another ring has accepted this board. Until it joins, it is alone in a ring with this id.
     /// The label is that of the ring which it had before.
     Accepted(ClusterId, String),
@@ -120,6 +119,8 @@ pub(in crate::board) struct DataFlags {
     pub(in crate::board) has_records: bool,
     /// Records from another ring have yet to be added, so this board has not finished joining.
     pub(in crate::board) is_importing: bool,
+    /// A bucket has just been renamed, and a write for its old name may be under way until then.
+    pub(in crate::board) renamed_until: Time,
     /// A key that no replica has may still be restored, so "not found" would be a guess.
     pub(in crate::board) is_in_doubt: bool,
     /// No block may be freed, because a record that refers to it may return.

@@ -385,6 +385,11 @@ impl Context {
         circle.has_range_within(&offline, copies).then_some(offline)
     }
 
+    /// Returns whether the ring may have another side (`separation`).
+    pub(in crate::board) fn has_removals(&self) -> bool {
+        !self.is_partial() && self.roster.as_ref().is_some_and(Roster::has_removals)
+    }
+
     /// Returns whether the board's ring runs in mode `partial`.
     pub(in crate::board) fn is_partial(&self) -> bool {
         let mode = self.roster.as_ref().map(|roster| roster.cluster().mode);

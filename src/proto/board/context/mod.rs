@@ -373,7 +373,8 @@ pub(in crate::board) struct Context {
     pub(in crate::board) moved_to: Option<Id>,
     /// When a link to a board last came up that was not an online member.
     pub(in crate::board) linked_at: Option<Time>,
-    pub(in crate::board) too_old: super::release::TooOld,
+    /// The boards that are refused for their release, each with the time of its last hello.
+    pub(in crate::board) too_old: Vec<(Id, Name, Time)>,
     /// The store was emptied after damage, and the board has not synced with enough others yet.
     pub(in crate::board) is_resyncing: bool,
     /// Time at which the board resumed its membership.
@@ -450,7 +451,7 @@ impl Context {
             was_split: false,
             moved_to: None,
             linked_at: None,
-            too_old: Default::default(),
+            too_old: Vec::new(),
             is_resyncing: false,
             resumed_at: Time::ZERO,
             roster: None,

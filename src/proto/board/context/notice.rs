@@ -138,8 +138,8 @@ pub(in crate::board) enum Notice {
     GossipWith(Id),
     /// This board is in another ring, with which the weights must be compared.
     OtherRing(Id, ClusterId),
-    /// This board enters a ring with what it has stored elsewhere.
-    RingChanged,
+    /// This board enters a ring with what it has stored elsewhere, perhaps on another side of it.
+    RingChanged { has_parted: bool },
     /// A contact was received, from the board itself or from another one.
     ContactLearnt(Box<Contact>),
     /// The board is online.

@@ -1,6 +1,6 @@
 //! The rules that protect the last replica. Tests disable one at a time and must detect it.
 
-/// A rule of `integrity` or `pair`, wherever it is applied.
+/// A rule of `integrity`, `pair` or `separation`, wherever it is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::board) enum Rule {
     /// Records that may be outdated are set aside, and not dropped.
@@ -53,6 +53,18 @@ pub(in crate::board) enum Rule {
     FileBeatsRemoval,
     /// Of two saves of a file whose order is unknown, both are kept.
     UnorderedSavesAreKept,
+    /// Boards with one ring id find out whether they are in two rings before they exchange data.
+    SidesAreCompared,
+    /// One of those rings refuses writes.
+    LowerRankWaits,
+    /// The ring that is accepted gives up its program.
+    PartingDropsProgram,
+    /// What that ring has revoked stays revoked.
+    PartingKeepsRevocations,
+    /// Its old files do not come back into the buckets of the ring that stays.
+    PartedBucketsAreCompared,
+    /// A board writes no file while its buckets have yet to get their names.
+    ImportStopsFileWrites,
 }
 
 #[cfg(test)]

@@ -134,6 +134,21 @@ impl Files {
         was_awaited
     }
 
+    /// Empties the list, whose generations mean nothing in the ring that this board is to join.
+    pub(in crate::board) fn forget_awaited(&mut self, cx: &mut Context) {
+        if !std::mem::take(&mut self.awaited.waits).is_empty() {
+            self.store_awaited(cx);
+        }
+    }
+
+    fn store_awaited(&self, cx: &mut Context) {
+        let batch = Batch {
+            changes: vec![self.awaited.change()],
+            ..Batch::default()
+        };
+        cx.store(batch, StorePurpose::Awaited);
+    }
+
     /// Sends the list to a member, unless it is empty.
     pub(in crate::board) fn send_awaited(&mut self, cx: &mut Context, to: Id) {
         if !self.awaited.waits.is_empty() && to != cx.me && cx.is_member(&to) {
@@ -178,11 +193,7 @@ impl Files {
             has_changed |= self.awaited.merge(id, wait.generation, wait.hours);
         }
         if has_changed {
-            let batch = Batch {
-                changes: vec![self.awaited.change()],
-                ..Batch::default()
-            };
-            cx.store(batch, StorePurpose::Awaited);
+            self.store_awaited(cx);
             for other in cx.online_peers() {
                 self.send_awaited(cx, other);
             }

@@ -164,6 +164,11 @@ fn summarise(
     let copies = cx.roster.as_ref().map_or(1, |it| it.cluster().copies);
     let replicas_min = if cx.may_store_once() { 1 } else { 2 };
     let mut files = capacity::figures(boards, copies.into(), replicas_min);
+    if cx.has_removals() && files.boards.iter().all(|it| it.is_full) {
+        // No board has had room for the replicas that a former member held.
+        let bytes = files.bytes_by_replicas.iter_mut().map(std::mem::take).sum();
+        files.bytes_by_replicas[0] = bytes;
+    }
     let is_slow = |id: Id| cx.is_online(&id) && !answers.contains_key(&id);
     if files.usage.writable_bytes == 0 && cx.boards_with_room().any(is_slow) {
         // Only the full boards have answered in time, so the room is unknown.

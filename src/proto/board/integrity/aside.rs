@@ -466,7 +466,7 @@ impl Integrity {
                 ledger.kept_until = Some(ledger.hours + KEEP_HOURS);
             }
             ledger.removed_meanwhile.clear();
-            ledger.taken_from = None;
+            (ledger.taken_from, ledger.parted_at) = (None, None);
             self.reminder = Backoff::default();
         }
         if pass.left == 0 {

@@ -38,12 +38,14 @@ impl Integrity {
             .is_hung()
             .contains(&true)
             .then(|| super::report::UNRESPONSIVE.to_owned());
+        // The ring that has accepted a parted board has acknowledged none of these records.
+        let only_adds = ledger.parted_at.is_some() && cx.data.is_importing;
         let findings = [
             hung.or(reports.fault.clone()).map(Finding::DiskFailed),
             is_full.then_some(Finding::DiskFull),
             (reports.lacks_room(cx) && !is_full).then(|| super::room::room_finding(cx)),
             is_repairing.then_some(Finding::Repairing),
-            self.lacks_witness(cx).then_some(Finding::Undecided),
+            (self.lacks_witness(cx) && !only_adds).then_some(Finding::Undecided),
             (ledger.restored_count > 0).then_some(Finding::Restored(ledger.restored_count)),
             ledger.reports_loss().then_some(Finding::RecordsLost),
             (damaged > 0).then_some(Finding::FilesDamaged(damaged)),
@@ -91,9 +93,8 @@ impl Integrity {
 
     pub(super) fn publish_flags(&mut self, cx: &mut Context) {
         let findings = self.all_findings(cx);
-        cx.data.is_in_doubt = findings.iter().any(|(id, finding)| {
-            *finding == Finding::Undecided && (*id == cx.me || cx.is_fully_replicated())
-        });
+        cx.data.is_in_doubt = self.lacks_witness(cx)
+            || cx.is_fully_replicated() && findings.iter().any(|it| it.1 == Finding::Undecided);
         cx.data.dispensable = match findings
             .iter()
             .any(|it| matches!(it.1, Finding::FilesOffline(_)))

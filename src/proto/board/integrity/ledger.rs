@@ -77,6 +77,8 @@ pub(super) struct Ledger {
     /// What is known about the undecided records that were written outside the ring.
     pub(super) import: Import,
     pub(super) wear: Wear,
+    /// The undecided records are from another side of this ring, which parted at this timestamp.
+    pub(super) parted_at: Option<Stamp>,
 }
 
 /// The reason why a store lacks records that it once had.

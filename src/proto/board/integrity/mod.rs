@@ -70,7 +70,6 @@ use roundel_base::member::IncarnationId;
 use roundel_base::pair::META_WRITTEN_LOST;
 use roundel_base::store::{Loaded, StoreError};
 use roundel_base::time::Time;
-use roundel_base::version::Stamp;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 /// Hours of running time for which doubtful records, blocks and damaged databases are kept.
@@ -189,13 +188,6 @@ impl Integrity {
             DataEvent::SettingAside(reason) => self.begin_aside(cx, reason),
             DataEvent::TakenFrom(former) => self.on_own_store(cx, former),
             DataEvent::Yielding(ring) => self.begin_stage(cx, ring),
-            DataEvent::WasOutside => {
-                if let Some(ring) = cx.ring_id() {
-                    // Neither side's removals count for the other.
-                    self.ledger.import.set_home(ring, Stamp(0));
-                    self.save(cx);
-                }
-            }
             DataEvent::Accepted(ring, label) => {
                 self.ledger.import.set_label(ring, label);
                 self.save(cx);

@@ -26,6 +26,7 @@ use roundel_base::store::StoreId;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::frame::Frame;
+use roundel_wire::peer::integrity::Side;
 use roundel_wire::peer::{Hello, Message, MessageError, RingCall, RosterState};
 
 /// Maximum number of remembered addresses that lead to this process itself.
@@ -56,6 +57,8 @@ pub(super) enum State {
     /// The boards share no key. Until they do, the link carries only sealed keys and the steps of a
     /// one-time code.
     Pairing(Id),
+    /// The boards may be in two rings. This has the peer's hello, and the side that was sent to it.
+    Sides(Box<Hello>, Box<Side>),
     Up(Id),
 }
 
@@ -75,8 +78,9 @@ pub(super) struct Link {
 impl Link {
     /// The board at the other end, once the hello is over.
     pub(super) fn peer(&self) -> Option<Id> {
-        match self.state {
-            State::Up(peer) | State::Pairing(peer) => Some(peer),
+        match &self.state {
+            State::Up(peer) | State::Pairing(peer) => Some(*peer),
+            State::Sides(hello, _) => Some(hello.contact.id),
             State::Opening | State::Hello(_) => None,
         }
     }
@@ -105,6 +109,8 @@ pub(super) enum Received {
     Hello(Message),
     /// The two boards share no key yet.
     Pairing(Message),
+    /// The boards may be in two rings.
+    Sides(Message),
     /// The peer is authenticated.
     Peer(Id, Message),
 }
@@ -189,7 +195,7 @@ impl Links {
         let link = self.links.get_mut(&id)?;
         link.last_used = cx.now.time;
         let frame = match (&link.state, &mut link.session) {
-            (State::Up(_), Some(session)) => match session.open(frame) {
+            (State::Up(_) | State::Sides(..), Some(session)) => match session.open(frame) {
                 Ok(frame) => frame,
                 Err(error) => {
                     tracing::debug!(remote = %link.remote, %error, "link refused");
@@ -217,6 +223,7 @@ impl Links {
         match &link.state {
             State::Up(peer) => Some(Received::Peer(*peer, message)),
             State::Pairing(_) => Some(Received::Pairing(message)),
+            State::Sides(..) => Some(Received::Sides(message)),
             State::Hello(_) => Some(Received::Hello(message)),
             State::Opening => {
                 self.drop_link(cx, id, true);
@@ -335,10 +342,7 @@ impl Links {
 
     pub(super) fn on_open_timeout(&mut self, cx: &mut Context, id: LinkId) {
         let state = self.links.get(&id).map(|link| &link.state);
-        if matches!(
-            state,
-            Some(State::Opening | State::Hello(_) | State::Pairing(_))
-        ) {
+        if state.is_some_and(|it| !matches!(it, State::Up(_))) {
             self.drop_link(cx, id, true);
         }
     }

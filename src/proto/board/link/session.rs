@@ -40,6 +40,8 @@ pub(in crate::board) struct LinkSession {
     pub(in crate::board) credential: Option<Credential>,
     /// The peer was in this board's ring at its hello.
     pub(in crate::board) is_same_ring: bool,
+    /// The peer's roster had a removal at its hello.
+    pub(in crate::board) has_removals: bool,
     /// The peer had a confirmed key at its hello.
     pub(in crate::board) is_confirmed: bool,
     /// The link was made under a key that somebody outside the ring may have. The owner's

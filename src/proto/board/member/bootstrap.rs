@@ -264,6 +264,43 @@ impl Member {
     /// admitted it. The admitting ring must survive the merge, with its owner, its key and its
     /// removals.
     pub(in crate::board) fn yield_cluster(&mut self, cx: &mut Context) {
+        // The others may be admitted too, and must not take this ring for theirs. The last four
+        // bytes stay, by which `integrity/import` knows that they bring the same buckets.
+        self.become_own_ring(cx, |cx, mut id| {
+            let middle = cx.rng.random_range(0..u32::MAX >> 1).to_be_bytes();
+            id.0[..12].copy_from_slice(&[&YIELDING_ID_PREFIX[..], &middle].concat());
+            id
+        });
+    }
+
+    /// Like [`Member::yield_cluster`], if the admitting ring has the id of this one. The buckets of
+    /// this side are then told from that ring's by its roster. The others of this `side` are
+    /// listed as having left.
+    pub(in crate::board) fn part(&mut self, cx: &mut Context, side: &[Id]) {
+        self.become_own_ring(cx, |cx, id| {
+            let side = (cx.placement_digest().0 as u32).to_be_bytes();
+            id.parted(cx.rng.random(), side)
+        });
+        if let Some(roster) = &mut cx.roster {
+            let (generation, standing) = (1, Standing::Left);
+            side.iter().for_each(|&id| {
+                _ = roster.set(Entry {
+                    id,
+                    generation,
+                    standing,
+                })
+            });
+        }
+        // The two sides may have declared each other down, which only a renewal undoes.
+        self.reset_detector(cx, cx.detector.me().renewal + 1);
+        self.contact_changed(cx);
+    }
+
+    fn become_own_ring(
+        &mut self,
+        cx: &mut Context,
+        new_id: fn(&mut Context, ClusterId) -> ClusterId,
+    ) {
         let is_member = cx.phase == Phase::Joined && cx.is_member(&cx.me);
         let Some(roster) = cx.roster.as_ref().filter(|_| is_member) else {
             return;
@@ -271,21 +308,18 @@ impl Member {
         let mut state = roster.state();
         let mut changes = Changes::default();
         let label = cx.ring_label();
+        let others = Vec::from_iter(roster.holders().map(|it| it.id).filter(|id| *id != cx.me));
+        state.cluster.id = new_id(cx, state.cluster.id);
+        state.entries.retain(|it| it.id == cx.me);
+        state.contacts.retain(|it| it.id == cx.me);
         if !cx.is_alone() {
-            let others = roster.holders().map(|it| it.id).filter(|id| *id != cx.me);
-            cx.notify(Notice::RingAbandoned(others.collect()));
+            cx.notify(Notice::RingAbandoned(others));
             for id in cx.member_ids() {
                 cx.detector.remove(cx.now.time, &id);
                 cx.unsynced.remove(&id);
             }
-            state.entries.retain(|it| it.id == cx.me);
-            state.contacts.retain(|it| it.id == cx.me);
             changes.entries.clone_from(&state.entries);
         }
-        // The others may be admitted too, and must not take this ring for theirs. The last four
-        // bytes stay, by which `integrity/import` knows that they bring the same buckets.
-        let middle = cx.rng.random_range(0..u32::MAX >> 1).to_be_bytes();
-        state.cluster.id.0[..12].copy_from_slice(&[&YIELDING_ID_PREFIX[..], &middle].concat());
         cx.notify(Notice::Data(DataEvent::Accepted(state.cluster.id, label)));
         cx.roster = Some(Roster::from_state(state).around(cx.me));
         cx.view = None;

@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::detector::Peer;
+use crate::migrate;
 use crate::roster::{Changes, Roster};
 use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
@@ -128,6 +129,14 @@ impl Member {
                 self.request_join(cx, from);
             }
             Some(roster) if roster.cluster().id == state.cluster.id => {
+                let pair = [cx.me, *from];
+                if migrate::roster::is_mutual_removal(
+                    &pair.map(|it| roster.entry(&it)),
+                    state,
+                    pair,
+                ) {
+                    return;
+                }
                 let seen = state.contacts.iter().find(|c| c.id == cx.me);
                 if let Some(seen) = seen {
                     if seen.endpoint == cx.settings.endpoint && self.is_forgotten_start(cx, seen) {
@@ -136,15 +145,11 @@ impl Member {
                     }
                     self.note_own_contact(cx, seen);
                 }
-                let resolution = mutual_removal::resolve(cx, state);
                 let Some(roster) = cx.roster.as_mut() else {
                     return;
                 };
                 let merged_boards = merged_boards(roster, state);
-                let changes = roster.merge(resolution.as_ref().map_or(state, |it| &it.state));
-                if resolution.is_some_and(|it| it.is_smaller) {
-                    self.rejoin_larger_side(cx);
-                }
+                let changes = roster.merge(state);
                 self.note_merged_boards(cx, &merged_boards);
                 if let Some(contact) = state.contacts.iter().find(|c| c.id == cx.me) {
                     if contact.endpoint == cx.settings.endpoint {
@@ -256,6 +261,10 @@ impl Member {
         if !entry.standing.belongs() && entry.id != cx.me {
             cx.detector.remove(cx.now.time, &entry.id);
             self.check_caught_up(cx);
+        }
+        if entry.standing == Standing::Forgotten && entry.hand_removals() > 0 {
+            // If it runs, it is in another ring (`separation`).
+            cx.notify(Notice::DropLinksTo(entry.id));
         }
         if entry.standing == Standing::Forgotten && cx.phase == Phase::Joined {
             // Replicas were lost with the board, so each board requests the items that it must now

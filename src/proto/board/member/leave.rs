@@ -240,13 +240,13 @@ impl Member {
         if self.is_last_with_data(cx, &entry) {
             return Err(Rejection::LastReplica(*id).into());
         }
-        self.change_entry(
-            cx,
-            Entry {
-                standing: entry.standing.after_removal(),
-                ..entry
-            },
-        );
+        let standing = entry.standing.after_removal();
+        // In mode `partial` no board knows a whole side.
+        let removed = match standing == Standing::Forgotten && !cx.is_partial() {
+            true => entry.removed_by_hand(),
+            false => Entry { standing, ..entry },
+        };
+        self.change_entry(cx, removed);
         Ok(Reply::Done)
     }
 }

@@ -137,7 +137,9 @@ impl Member {
             self.reset_detector(cx, cx.detector.me().renewal + 1);
         }
         if was_active || cx.roster.is_some() && !is_stored_ring(cx, ring) {
-            cx.notify(Notice::RingChanged);
+            let has_parted =
+                (cx.roster.as_ref()).is_some_and(|it| it.cluster().id.has_parted_from(ring));
+            cx.notify(Notice::RingChanged { has_parted });
         }
         was_active
     }

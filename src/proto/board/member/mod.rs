@@ -26,7 +26,6 @@ mod join;
 mod leave;
 mod lineage;
 mod merge;
-mod mutual_removal;
 mod partition;
 mod quarantine;
 mod removal;

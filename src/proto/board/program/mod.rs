@@ -21,12 +21,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::context::{Context, Phase, StorePurpose, Timer};
+use super::context::{Context, Phase, Rule, StorePurpose, Timer};
 use crate::program::Definitions;
 use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::program::{Definition, Namespace, PUBLIC_BUCKETS, Program, SHARE_SALT, Slot};
+use roundel_base::program::{
+    CredentialState, Definition, Namespace, PUBLIC_BUCKETS, Program, SHARE_SALT, Slot,
+};
 use roundel_base::remark::PREFIX as REMARKS;
 use roundel_base::store::{Batch, Change, META_PROGRAM, StoreId};
 use roundel_base::time::Time;
@@ -38,6 +40,12 @@ const RETRY_TIME: Duration = Duration::from_secs(10);
 
 /// The prefix of the settings that a ring has only once.
 const RING_SETTINGS: &str = "token//";
+
+/// Returns whether a setting stays when its board joins another ring: the files do, and share links
+/// that were ended stay so.
+fn outlasts_ring(slot: &Slot) -> bool {
+    slot.name == SHARE_SALT || slot.name.starts_with(REMARKS)
+}
 
 /// A requested change of the program.
 #[derive(Debug)]
@@ -157,30 +165,43 @@ impl ProgramReplica {
     /// Drops the program, which belongs to the old ring, when this board adopts another ring's key.
     /// Remarks stay, because the files do.
     pub(super) fn drop_all(&mut self, cx: &mut Context) {
-        self.retain(cx, &|slot| slot.name.starts_with(REMARKS));
+        self.reduce(cx, &|it| it.retain(&|slot| slot.name.starts_with(REMARKS)));
     }
 
     /// Drops what would take something from the ring that this board enters: all removals, the
     /// settings that a ring has only once, and the marks of public buckets, whose names may mean
-    /// other buckets there. Share links that were ended stay so.
+    /// other buckets there.
     pub(super) fn prepare_for_ring(&mut self, cx: &mut Context) {
-        self.retain(
-            cx,
-            &|Slot { name, .. }| match name.starts_with(RING_SETTINGS) {
-                true => name == SHARE_SALT || name.starts_with(REMARKS),
-                false => !name.starts_with(PUBLIC_BUCKETS),
-            },
-        );
+        let is_wanted = |slot: &Slot| match slot.name.starts_with(RING_SETTINGS) {
+            true => outlasts_ring(slot),
+            false => !slot.name.starts_with(PUBLIC_BUCKETS),
+        };
+        self.reduce(cx, &|it| it.retain(&is_wanted));
     }
 
-    fn retain(&mut self, cx: &mut Context, is_wanted: &dyn Fn(&Slot) -> bool) {
+    /// Drops the program of a side that another side of the ring has accepted. What it has revoked
+    /// stays revoked.
+    pub(super) fn keep_revocations(&mut self, cx: &mut Context) {
+        if !Rule::PartingKeepsRevocations.is_enforced() {
+            self.drop_all(cx);
+        } else if Rule::PartingDropsProgram.is_enforced() {
+            self.reduce(cx, &|it| it.retain_with_revocations(&outlasts_ring));
+        }
+    }
+
+    pub(super) fn credentials(&self) -> Vec<CredentialState> {
+        self.definitions.program().credentials()
+    }
+
+    /// Applies a change to the definitions in effect, and to those that are being stored.
+    fn reduce(&mut self, cx: &mut Context, change: &dyn Fn(&mut Definitions)) {
         let before = self.definitions.digest();
-        self.definitions.retain(is_wanted);
+        change(&mut self.definitions);
         let storing = self.storing.as_mut().filter(|it| !it.entries.is_empty());
         if let Some(storing) = storing {
             let mut pending = Definitions::default();
             pending.merge(std::mem::take(&mut storing.entries));
-            pending.retain(is_wanted);
+            change(&mut pending);
             self.definitions.merge(pending.compare(Vec::new()).0);
         } else if self.definitions.digest() == before {
             return;

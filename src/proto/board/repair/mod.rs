@@ -152,7 +152,7 @@ struct Pass {
     displaced_left: u64,
     /// The blocks among those.
     blocks_left: u64,
-    under_replicated: u64,
+    under_replicated: Lacking,
     started: Time,
     last_progress: Time,
 }
@@ -182,7 +182,7 @@ pub(in crate::board) struct Handoff {
     /// The blocks among those. Only the disk limits them: while a full board is offline, all that
     /// have overflowed from it count.
     blocks_left: u64,
-    under_replicated: u64,
+    under_replicated: Lacking,
     transferred: u64,
     recipients: BTreeSet<Id>,
     /// Number of consecutive passes that left work undone.
@@ -224,7 +224,7 @@ impl Handoff {
 
     /// Returns the number of items that await handoff, and the number that some replica is not
     /// known to hold.
-    pub(super) fn pending(&self) -> (u64, u64) {
+    pub(super) fn pending(&self) -> (u64, Lacking) {
         (self.displaced_left + self.new_hints, self.under_replicated)
     }
 
@@ -445,4 +445,12 @@ impl Repair {
         }
         !to_compare.is_empty()
     }
+}
+
+/// The local items that lack a replica. [`EVERY_ITEM`] stands for all of them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Lacking {
+    pub(super) items: u64,
+    /// Those that are keys, and no records or blocks of files.
+    pub(super) keys: u64,
 }

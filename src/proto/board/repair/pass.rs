@@ -55,7 +55,7 @@ impl Repair {
             pushes: BTreeMap::new(),
             displaced_left: 0,
             blocks_left: 0,
-            under_replicated: 0,
+            under_replicated: Lacking::default(),
             started: cx.now.time,
             last_progress: cx.now.time,
         });
@@ -199,7 +199,8 @@ impl Repair {
             .iter()
             .all(|id| online(id) && !pass.failed.contains(id));
         if !complete && head.size.is_some() {
-            pass.under_replicated += 1;
+            pass.under_replicated.items += 1;
+            pass.under_replicated.keys += u64::from(!key.is_own());
         }
         let count = replicas.len();
         let mut unconfirmed: BTreeSet<Id> =
@@ -351,7 +352,11 @@ impl Repair {
             let all_complete = pass.view.new_boards().iter().all(is_complete);
             (self.handoff.displaced_left, self.handoff.blocks_left) = (0, 0);
             self.handoff.new_hints = 0;
-            self.handoff.under_replicated = if all_complete { 0 } else { EVERY_ITEM };
+            let count = if all_complete { 0 } else { EVERY_ITEM };
+            self.handoff.under_replicated = Lacking {
+                items: count,
+                keys: count,
+            };
         }
         self.publish_pending(cx);
     }

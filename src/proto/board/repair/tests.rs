@@ -38,7 +38,7 @@ fn only_a_failed_replica_makes_items_under_replicated() {
             failures.insert(failed, CompareError::Failed);
             repair.request_handoff(cx);
             repair.start_handoff(cx);
-            assert_eq!(repair.handoff.pending().1 > 0, is_lacking);
+            assert_eq!(repair.handoff.pending().1.items > 0, is_lacking);
         });
         world.run_for(Duration::from_secs(5));
         assert_eq!(world.overview(0).health.under_replicated, 0);

@@ -66,7 +66,7 @@ export function findings(node, alerts) {
   const session = owner.current();
   // A board that waits for a ring would form a second one with the boards that it accepts.
   const awaitsRing = alerts.some((alert) => alert.kind === 'board_waiting' && alert.subject);
-  const asking = owner.rules() && !awaitsRing ? (state?.asking ?? []).filter((board) => !ring.nodeOf(board.id)) : [];
+  const asking = owner.rules() && !awaitsRing ? (state?.asking ?? []).filter((board) => board.stops || !ring.nodeOf(board.id)) : [];
   isAsked = asking.length > 0;
   waiting = node.waiting_to_join === true && !isAsked;
   if (session.access === 'open') {
@@ -83,13 +83,21 @@ export function findings(node, alerts) {
   } else if (session.access === 'provisional') {
     rows.push(['warn', 'This ring has no owner yet, so everyone on this network can read and write its keys', '']);
   }
-  for (const board of asking) {
+  // One acceptance takes the whole other ring.
+  const separated = asking.find((board) => board.stops);
+  if (separated) {
+    rows.push(['warn', `${called({ name: separated.name, hash: separated.id })} is in another ring, because a board was removed by hand`,
+      `Choose Accept on the page of the ring that you want to keep. The other one is at ${separated.addr}.`,
+      ['Accept', () => acceptRing(separated)], ['Refuse', () => refuse(separated)]]);
+  }
+  const newcomers = asking.filter((board) => !board.stops);
+  for (const board of newcomers) {
     const who = { name: board.name, hash: board.id };
     rows.push(['warn', `${called(who)} asks to join`, `Its id starts with ${grouped(board.id.slice(0, 8))}, and its address is ${board.addr}.`,
       ['Accept', () => accept(board)], ['Refuse', () => refuse(board)]]);
   }
-  if (asking.length > 1) {
-    rows.push(['warn', `${many(asking.length, 'board')} are waiting`, '', ['Accept all', () => acceptAll(asking)]]);
+  if (newcomers.length > 1) {
+    rows.push(['warn', `${many(newcomers.length, 'board')} are waiting`, '', ['Accept all', () => acceptAll(newcomers)]]);
   }
   if (!state?.code?.attempts) code = null;
   if (session.private && asking.length && code) {
@@ -113,6 +121,14 @@ function accept(board) {
       + 'the same rights as the other boards. Do not accept a board that is to keep an off-site copy.',
   ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }),
   owner.current().private && ['Make a join code', makeCode]);
+}
+
+/** @param {{id: string, name: string, stops: string[]}} board */
+function acceptRing(board) {
+  decide(`Keep this ring, and let ${called({ name: board.name, hash: board.id })} in?`, [
+    'This ring stays as it is. The other only adds its keys and files, and gives up its password, tokens, S3 keys, scripts and settings.',
+    ...(board.stops.length ? [`The backups and programs with these keys or tokens stop: ${board.stops.join(', ')}.`] : []),
+  ], 'Accept', () => call('accept_node', { node: board.id }));
 }
 
 /** Asks whether a new board replaces the one that is offline. */
@@ -164,7 +180,7 @@ function refuse(board) {
 export function forget(board) {
   decide(`Remove ${called(board)}?`, [
     'Make sure that it is powered off. Its replicas are restored once there are enough boards. If you plug it in '
-      + 'again, it joins as a new board.',
+      + 'again, you have to accept it, and it brings back the files and keys that it has.',
     'Was it lost or stolen? Then say so below, so that it cannot join again.',
     'Keep its disk until this page shows no problems and you have checked your newest files. What it stored alone is '
       + 'only there, and for a while in an off-site copy or its old files.',

@@ -3,6 +3,7 @@
 import { Failure, call } from './wire.js';
 import { bytes, named } from './word.js';
 import { ask, edit, reveal } from './dialog.js';
+import { chooseRetiree } from './retirement.js';
 import { openSheet } from './sheet.js';
 import { purge } from './undo.js';
 import * as computers from './computers.js';
@@ -130,6 +131,7 @@ const REMEDIES = {
   switch_on: (it) => [bringBack(it)],
   add_board: (it) => [addBoard(it), ...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
   remove_board: remove,
+  retire_board: () => [['Retire…', () => call('get_cluster_state', {}).then((it) => chooseRetiree(it.cluster.nodes, ''))]],
   accept_board: () => [],
   reset_board: () => revocation.RESETS,
   join_rings: meetRing,

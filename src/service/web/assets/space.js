@@ -16,6 +16,7 @@ import * as owner from './owner.js';
  * @property {number} writable_bytes
  * @property {?string} limited_by
  * @property {number} under_replicated_bytes
+ * @property {boolean} [estimated]
  * @property {number[]} [bytes_by_replicas] The bytes with one replica, with two, and so on.
  * @property {number[]} [room_by_replicas] The same for the bytes that still fit.
  * @property {string[]} [full_boards]
@@ -96,7 +97,7 @@ function describeReplicas(now) {
     return amount ? `${bytes(amount)} with ${name}` : '';
   });
   const full = now.full_boards?.length ? [`no room on ${now.full_boards.map(named).join(', ')}`] : [];
-  return [...counts.filter(Boolean).reverse(), ...full].join(' · ');
+  return [...counts.filter(Boolean).reverse(), ...now.estimated ? ['estimated'] : [], ...full].join(' · ');
 }
 
 /** Returns the buttons that make room without removing a file. */

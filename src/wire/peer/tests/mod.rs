@@ -211,7 +211,7 @@ fn every_variant_is_generated() {
     let drawn: std::collections::BTreeSet<_> = (0..20_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 15 + 4 + 3 + 2 + 1,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 15 + 4 + 3 + 2 + 2,
         "{drawn:?}"
     );
 }

@@ -68,7 +68,8 @@ pub enum LinkError {
     Unexpected(&'static str),
     /// The two sides have no common version.
     #[error(
-        "the two sites are more than one release apart; update the older one, from 0.1.0 to 0.2.0 first"
+        "the two sites are more than one release apart; update the older one, from 0.1.0 to \
+         0.2.0 first"
     )]
     Version,
     /// Nothing has arrived for too long.

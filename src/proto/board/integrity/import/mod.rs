@@ -26,6 +26,7 @@ use self::bucket_key::BucketKey;
 pub(super) use self::naming::Naming;
 pub(super) use self::stage::Stage;
 use super::Integrity;
+use super::horizon::IN_SYNC;
 use super::lookup::Answer;
 use crate::board::context::{AsideReason, Context, Rule};
 use roundel_base::id::Id;
@@ -148,6 +149,22 @@ pub(super) fn is_compared(item: &Item) -> bool {
 }
 
 impl Integrity {
+    /// Returns the timestamp up to which this board has received the records of an offline one.
+    pub(in crate::board) fn horizon_for(&self, id: &Id) -> Option<Stamp> {
+        self.ledger
+            .horizons
+            .get(id)
+            .copied()
+            .filter(|it| *it != IN_SYNC)
+    }
+
+    /// Records up to when the ring that this board is to join has had its records.
+    pub(in crate::board) fn note_parting(&mut self, cx: &mut Context, horizon: Option<Stamp>) {
+        let horizon = horizon.filter(|_| Rule::PartedBucketsAreCompared.is_enforced());
+        self.ledger.parted_at = Some(horizon.unwrap_or(Stamp(0)));
+        self.save(cx);
+    }
+
     /// Returns the timestamp after which the undecided records were written outside this ring, or
     /// `None` if all are from it.
     pub(super) fn outside_since(&self, cx: &Context) -> Option<Stamp> {
@@ -216,9 +233,16 @@ impl Integrity {
         evidence.is_shared |= self.ledger.import.home_until(cx.ring_id()).is_some();
         let is_file = is_compared(item) && !is_bucket;
         match Answer::newest(answers) {
-            Answer::Has(theirs) if theirs == version => evidence.is_shared |= is_bucket,
+            // A board that parts from a ring of more than three may lack the bucket's own record.
+            Answer::Has(theirs) if theirs == version => {
+                evidence.is_shared |= is_bucket || self.ledger.parted_at.is_some();
+            }
+            // A client may have written it again since another board of this side has joined.
+            Answer::Has(_) if is_bucket && self.ledger.parted_at.is_some() => {}
             // An older record is one that the ring has had, and has replaced since.
             Answer::Has(_) => evidence.has_clash |= is_new || is_bucket,
+            // The ring has removed this file since the two sides parted.
+            _ if self.ledger.parted_at >= Some(version.stamp) => evidence.has_clash |= is_file,
             _ if is_new => evidence.has_new |= is_file,
             _ => evidence.has_removed |= is_file,
         }

@@ -19,6 +19,8 @@
 //! | `a` name `/` ring, bucket | that bucket of that ring claims the name |
 //! | the same, then `/` | it has been granted the name |
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::bucket_key::with_label;
@@ -35,11 +37,15 @@ use roundel_base::remark::Remark;
 /// The first letter of the keys of claims and grants.
 pub(super) const CLAIMS: &str = "a";
 
+/// The time from the service's last check of a file's bucket until the write of its record.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(3);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Looks for the records that show that the name is in use: the bucket's, then that of its
-    /// history, then files.
-    Checking(u8),
+    /// The name is in use if the ring has a bucket, a history or files under it.
+    CheckingBucket,
+    CheckingHistory,
+    CheckingFiles,
     Claiming,
     Listing,
     Granting,
@@ -69,11 +75,11 @@ impl Naming {
         let mut naming = Naming {
             plan,
             attempt: 0,
-            step: Step::Checking(0),
+            step: Step::CheckingBucket,
             is_taken: false,
             call: None,
         };
-        naming.begin_step(cx, Step::Checking(0), None);
+        naming.begin_step(cx, Step::CheckingBucket, None);
         naming
     }
 
@@ -104,10 +110,10 @@ impl Naming {
             consistency: Consistency::Quorum,
         };
         let call = match step {
-            Step::Checking(0) => scan(format!("{}{name}", key::BUCKETS), 1),
-            Step::Checking(1) => scan(format!("{RECORDS}{}{name}", Counter::KIND), 1),
+            Step::CheckingBucket => scan(bucket_key(&name), 1),
+            Step::CheckingHistory => scan(history_key(&name), 1),
             // More than one item, so that a run of tombstones does not take a scan each.
-            Step::Checking(_) => scan(format!("{}{name}/", key::OBJECTS), 64),
+            Step::CheckingFiles => scan(format!("{}{name}/", key::OBJECTS), 64),
             Step::Claiming => put(""),
             Step::Listing => scan(CLAIMS.to_owned(), limit::PAGE_ITEMS_MAX),
             Step::Granting => put("/"),
@@ -128,20 +134,21 @@ impl Naming {
             _ => Default::default(),
         };
         let mut after = None;
+        // A scan also finds longer names, which sort after the name itself.
+        let has = |key: String| items.iter().any(|it| it.key.as_str() == key);
         let step = match self.step {
-            Step::Checking(index) => {
-                // The first two prefixes also match longer names, which sort after the name itself.
-                let is_match =
-                    |key: &Key| index == 2 || key.as_str()[1 + usize::from(index)..] == name;
-                self.is_taken = keeps_name || items.iter().any(|it| is_match(&it.key));
-                match index {
-                    _ if self.is_taken => Step::Listing,
-                    0 | 1 => Step::Checking(index + 1),
-                    _ => {
-                        after = next;
-                        after.as_ref().map_or(Step::Claiming, |_| self.step)
-                    }
-                }
+            Step::CheckingBucket => {
+                self.is_taken = keeps_name || has(bucket_key(&name));
+                self.unless_taken(Step::CheckingHistory)
+            }
+            Step::CheckingHistory => {
+                self.is_taken = has(history_key(&name));
+                self.unless_taken(Step::CheckingFiles)
+            }
+            Step::CheckingFiles => {
+                self.is_taken = !items.is_empty();
+                after = next.filter(|_| !self.is_taken);
+                self.unless_taken(after.as_ref().map_or(Step::Claiming, |_| self.step))
             }
             Step::Claiming => Step::Listing,
             Step::Listing => {
@@ -161,7 +168,7 @@ impl Naming {
                     // Two boards with one label would otherwise block each other at every number.
                     let skips = Id::of(format!("{own}/{name}").as_bytes()).as_bytes()[0] & 1;
                     self.attempt += 1 + u32::from(self.attempt > 1) * u32::from(skips);
-                    Step::Checking(0)
+                    Step::CheckingBucket
                 } else {
                     Step::Granting
                 }
@@ -171,6 +178,19 @@ impl Naming {
         self.begin_step(cx, step, after);
         Progress::Pending
     }
+
+    /// A name that is in use may have been granted to this very bucket, which the claims show.
+    fn unless_taken(&self, next: Step) -> Step {
+        if self.is_taken { Step::Listing } else { next }
+    }
+}
+
+fn bucket_key(name: &str) -> String {
+    format!("{}{name}", key::BUCKETS)
+}
+
+fn history_key(name: &str) -> String {
+    format!("{RECORDS}{}{name}", Counter::KIND)
 }
 
 fn claimant(source: &Source) -> String {
@@ -199,6 +219,7 @@ impl Integrity {
             && let Some((source, (_, staged))) = naming.plan.0.pop_first()
         {
             if name != source.name {
+                cx.data.renamed_until = cx.now.time + WRITE_TIME_MAX;
                 let (from, to, origin) = (source.name, name.clone(), source.ring.0);
                 cx.notify(Notice::Tell(Remark::BucketRenamed { from, to, origin }));
             }

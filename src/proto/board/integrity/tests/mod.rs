@@ -1,12 +1,14 @@
 //! Tests of integrity with boards in memory: `scenario` has chosen faults, and `campaign` has pairs
 //! of faults drawn from a seed. `returns` and `copies` do the same for old and small disks.
-//! `blank` replaces a dead disk. They are unit tests so that they can disable a [`Rule`].
+//! `blank` replaces a dead disk, and `separation` removes boards by hand. They are unit tests so
+//! that they can disable a [`Rule`].
 
 mod blank;
 mod campaign;
 mod copies;
 mod returns;
 mod scenario;
+mod separation;
 
 use std::time::Duration;
 

@@ -111,14 +111,7 @@ fn blocks_of_removed_files_stay_on_the_board_that_returns() {
     let mut world = with_files(3);
     world.kill(2);
     world.run_for(SECOND * 10);
-    world
-        .request(
-            0,
-            Call::Forget {
-                id: world.nodes[2].id,
-            },
-        )
-        .unwrap();
+    world.remove_unmarked(0, world.nodes[2].id);
     write(&mut world, 0, file_key(0), None).unwrap();
     world.run_for(SECOND * 90);
     world.start(2);

@@ -21,9 +21,10 @@ pub(super) fn assert_serves(home: &mut Home, at: usize) {
     assert_eq!(home.get(at, "new"), Err(ObjectError::NoSuchKey));
 }
 
+/// Removes a board as the owner did with 0.2.0, which counts as an automatic removal.
 pub(super) fn forget(home: &mut Home, at: usize, other: usize) {
     let id = home.world.nodes[other].id;
-    home.world.request(at, Call::Forget { id }).unwrap();
+    home.world.remove_unmarked(at, id);
     home.wait(1);
 }
 
@@ -287,9 +288,9 @@ fn assert_has_union(home: &mut Home) {
 }
 
 #[test]
-fn boards_that_have_removed_each_other_rejoin_with_the_files_of_both() {
+fn board_that_was_removed_unmarked_rejoins_with_the_files_of_both() {
     for seed in 0..8 {
-        for forgets in [[true, true], [true, false], [false, true]] {
+        for forgets in [[true, false], [false, true]] {
             println!("{seed} {forgets:?}");
             let mut home = diverged(seed, forgets);
             assert_has_union(&mut home);
@@ -310,8 +311,7 @@ fn power_cut_at_any_step_of_a_reunion_loses_no_file() {
     for (seed, forgets) in [
         (0, [false; 2]),
         (1, [false; 2]),
-        (0, [true; 2]),
-        (3, [true; 2]),
+        (3, [true, false]),
         (2, [false, true]),
     ] {
         let is_complete = (0..1_000).step_by(stride).any(|number| {
@@ -451,7 +451,7 @@ fn file_beats_its_removal_after_the_owner_has_split_a_ring_of_three() {
 }
 
 #[test]
-fn boards_that_remove_each_other_during_a_split_rejoin_also_without_failover() {
+fn boards_that_have_removed_each_other_unmarked_are_two_rings_also_without_failover() {
     for seed in 0..8 {
         let mut home = with_file(seed);
         for at in [0, 1] {
@@ -466,7 +466,7 @@ fn boards_that_remove_each_other_during_a_split_rejoin_also_without_failover() {
         }
         home.remove(1, "old").unwrap();
         home.heal();
-        (0..2).for_each(|at| home.world.announce(at));
+        home.world.accept_separated(0, 1);
         home.wait(30);
         for at in [0, 1] {
             assert_eq!(home.list(at).map(|it| it.len()), Some(3), "seed {seed}");

@@ -330,7 +330,12 @@ impl Strong {
     /// Starts a new epoch from this board's log, with this board as the only voter.
     fn recover(&mut self, cx: &mut Context, epoch: u16) {
         let previous = self.storage.meta.epoch;
-        if epoch <= previous || !self.knows_own_log() || self.retirement.has_keys() {
+        if epoch <= previous || !self.knows_own_log() {
+            return;
+        }
+        if self.retirement.has_keys()
+            && (self.voter.is_some() || self.storage.damaged_log.is_some())
+        {
             return;
         }
         let intact = self.voter.take();
@@ -362,6 +367,14 @@ impl Strong {
             },
         );
         state.begin_epoch(Revision::new(epoch, index));
+        // If no log is left, the new one may replace a retired log, whose keys wait for it.
+        if let Some(keys) = self.retirement.take_all() {
+            let inherited = state.inherit(keys);
+            assert!(
+                inherited.is_some(),
+                "an empty log has room for all keys of a ring"
+            );
+        }
         self.start_epoch(cx, epoch, (durable, state), Some(source));
     }
 }

@@ -6,7 +6,7 @@
 //! tells it whose keys are the newest.
 //!
 //! The log of a board that has yielded its identity to a clone is retired in the same way, and so
-//! is that of the smaller side after a mutual removal.
+//! is that of a board that parts from its side of a ring (`board/separation`).
 
 use std::time::Duration;
 
@@ -232,9 +232,11 @@ impl Strong {
 
     /// Retires the log as that of another ring, because this board has carried on without the side
     /// that stays. Its epoch may be the later one, and would void the logs of that side.
-    pub(in crate::board) fn retire_own_log(&mut self, cx: &mut Context) {
+    /// Returns false if the log has to be loaded first.
+    pub(in crate::board) fn retire_own_log(&mut self, cx: &mut Context) -> bool {
         if !self.loader.is_loaded() {
-            return self.disown_log(Some(cx.me), true);
+            self.loader.start(cx);
+            return false;
         }
         if !self.is_unused() && !self.retirement.has_keys() {
             self.step_down(cx);
@@ -247,6 +249,7 @@ impl Strong {
             self.storage.save_meta(cx, StorePurpose::StrongMeta);
             self.process(cx);
         }
+        true
     }
 
     /// Retires the log of a former identity as that of a ring of its own.

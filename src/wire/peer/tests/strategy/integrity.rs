@@ -4,11 +4,12 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
-use super::{id, text};
-use crate::peer::integrity::{IntegrityMessage, Report, Weight};
+use super::{id, roster_state, text, version};
+use crate::peer::integrity::{IntegrityMessage, Report, Side, Weight};
 use roundel_base::integrity::{Action, Checkpoint, DamagedFile, DataState, Finding};
 use roundel_base::member::{ClusterId, IncarnationId};
 use roundel_base::pair::{PairState, PairStatus};
+use roundel_base::program::CredentialState;
 use roundel_base::version::Stamp;
 
 pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
@@ -61,6 +62,7 @@ pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
         checkpoint().prop_map(IntegrityMessage::Reached),
         checkpoint().prop_map(IntegrityMessage::Seen),
         Just(IntegrityMessage::CarryOn),
+        side().prop_map(|it| IntegrityMessage::Side(Box::new(it))),
         weight().prop_map(|it| IntegrityMessage::Weight(Box::new(it))),
         (any::<[u8; 16]>(), any::<u64>(), status).prop_map(|(life, number, status)| {
             IntegrityMessage::Pair(IncarnationId(life), number, Box::new(status))
@@ -83,4 +85,34 @@ fn weight() -> impl Strategy<Value = Weight> {
         bytes,
         is_reply,
     })
+}
+
+fn side() -> impl Strategy<Value = Side> {
+    let credential = (text(8), version(), option::of(text(8)));
+    let credential = credential.prop_map(|(slot, version, name)| CredentialState {
+        slot,
+        version,
+        name,
+    });
+    let parts = (
+        id(),
+        vec(id(), 0..3),
+        roster_state(),
+        any::<([bool; 4], u64)>(),
+        vec(credential, 0..3),
+    );
+    parts.prop_map(
+        |(board, others, roster, (flags, uptime_ms), credentials)| Side {
+            board,
+            others,
+            entries: roster.entries,
+            accepts: flags[0],
+            was_outranked: flags[1],
+            is_mandated: flags[3],
+            uptime_ms,
+            has_owner: flags[2],
+            credentials,
+            horizon: flags[0].then_some(Stamp(uptime_ms)),
+        },
+    )
 }
