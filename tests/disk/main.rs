@@ -32,6 +32,7 @@ mod repair;
 mod ring;
 mod room;
 mod same_name;
+mod separation;
 mod update;
 mod write_log;
 mod year;

@@ -80,6 +80,12 @@ impl S3Call {
             None => self.check_list_buckets(),
             Some(bucket) if !self.is_read() => self.check_write(bucket),
             Some(bucket) if lists_uploads(operation) => self.check_key(Scope::Read, Some(bucket)),
+            Some(bucket) if matches!(operation, Operation::Bucket(..)) => {
+                self.check_read(bucket)?;
+                Ok(self
+                    .service
+                    .check_lister(self.request.head.from.ip(), bucket)?)
+            }
             Some(bucket) => self.check_read(bucket),
         }
     }
@@ -104,7 +110,9 @@ impl S3Call {
     /// Uploads check this again before they commit, because the key may have been removed.
     pub(super) fn check_write(&self, bucket: &BucketName) -> Result<(), Error> {
         self.check_key(Scope::Write, Some(bucket))?;
-        Ok(self.service.check_writable(bucket)?)
+        Ok(self
+            .service
+            .check_writer(self.request.head.from.ip(), bucket)?)
     }
 
     /// A client that may read nothing is told why, and not that the ring has no buckets.

@@ -95,7 +95,7 @@ impl DavCall {
         checked.map_err(|reason| Rejection::Refused(403, reason))?;
         match needed {
             Scope::Read => Ok(()),
-            _ => Ok(service.check_writable(bucket)?),
+            _ => Ok(service.check_writer(request.head.from.ip(), bucket)?),
         }
     }
 

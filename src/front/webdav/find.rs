@@ -217,6 +217,8 @@ impl DavCall {
 
     /// Sends `text`, and then the members of the folder.
     async fn list(&self, bucket: BucketName, query: Option<Query>, text: String) -> Outcome {
+        self.service
+            .check_lister(self.request.head.from.ip(), &bucket)?;
         let mut listing = Listing {
             objects: self.objects.clone(),
             folder: self.place.key.clone(),

@@ -209,6 +209,7 @@ impl Service {
             "limited_by": usage.limited_by,
             "under_replicated_bytes": usage.under_replicated_bytes,
             "bytes_by_replicas": replicas.bytes_by_replicas,
+            "estimated": roundel_base::capacity::is_estimate(&replicas.boards),
             "room_by_replicas": replicas.room_by_replicas,
             "full_boards": Value::from_iter(full.map(|it| it.name.as_str())),
             "accepts_two_replicas": replicas.accepts_two,

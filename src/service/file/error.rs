@@ -45,6 +45,13 @@ pub enum FileError {
          bucket, or end the copy with `roundel site keep {0} SHARE --stop`"
     )]
     Copied(SiteName),
+    /// The bucket to which the client was writing has got this name in a join.
+    #[error(
+        "this board has joined another ring, in which your bucket is called {0}; use that name. \
+         After `roundel check --dismiss renamed` the old name reaches that ring's bucket, whose \
+         files a sync would remove"
+    )]
+    Renamed(String),
 }
 
 impl FileError {
@@ -59,7 +66,7 @@ impl FileError {
             FileError::Range(_) => 416,
             FileError::Changed => 412,
             FileError::TimeSeek => 406,
-            FileError::ReadOnly | FileError::Copied(_) => 403,
+            FileError::ReadOnly | FileError::Copied(_) | FileError::Renamed(_) => 403,
         }
     }
 }

@@ -121,6 +121,10 @@ impl Service {
             };
         };
         self.may_read_bucket(context.caller, &bucket)?;
+        // The owner may look at both buckets. What she writes after an earlier listing is refused.
+        let _ = context
+            .from
+            .map(|client| self.check_lister(client, &bucket));
         let objects = self.objects_with(fallback);
         let time = self
             .histories()
@@ -210,7 +214,7 @@ impl Service {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let name = self.writable(object_name(args)?)?;
+        let name = self.writable(object_name(args)?, context)?;
         let content = match (args.base64("value_base64")?, args.text_of("text")?) {
             (Some(bytes), None) => bytes,
             (None, Some(text)) => Bytes::from(text.into_owned()),
@@ -259,7 +263,10 @@ impl Service {
     ) -> Result<Value, Failure> {
         let from = object_name(args)?;
         let to = ObjectName::parse(&args.text_of("to")?.unwrap_or_default());
-        let to = self.writable(to.map_err(|error| invalid_name("'to' (BUCKET/KEY)", error))?)?;
+        let to = self.writable(
+            to.map_err(|error| invalid_name("'to' (BUCKET/KEY)", error))?,
+            context,
+        )?;
         self.check_bucket_reach(context.caller, to.bucket())?;
         let objects = self.objects_for(context);
         let version = self
@@ -283,7 +290,7 @@ impl Service {
         context: &CallContext,
     ) -> Result<Value, Failure> {
         let (name, objects) = (
-            self.writable(object_name(args)?)?,
+            self.writable(object_name(args)?, context)?,
             self.objects_for(context),
         );
         objects.check_bucket(name.bucket()).await?;
@@ -327,8 +334,11 @@ impl Service {
         Ok(json!({"url": url, "expires": lifetime.expires}))
     }
 
-    fn writable(&self, name: ObjectName) -> Result<ObjectName, Failure> {
-        let writable = self.check_writable(name.bucket());
+    fn writable(&self, name: ObjectName, context: &CallContext) -> Result<ObjectName, Failure> {
+        let writable = match context.from {
+            Some(client) => self.check_writer(client, name.bucket()),
+            None => self.check_writable(name.bucket()),
+        };
         writable.map_err(|error| Failure::params(error.to_string()))?;
         Ok(name)
     }

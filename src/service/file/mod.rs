@@ -18,6 +18,7 @@
 //! | `media_type`, `dlna` | the content type of a file; what televisions need |
 //! | `damage` | remembers files whose blocks are lost |
 //! | `survivor` | reads from the only board that is left |
+//! | `writer` | refuses a running client whose bucket a join has renamed |
 //! | `error` | the reasons why a transfer fails |
 
 mod access;
@@ -37,10 +38,12 @@ mod survivor;
 mod total;
 mod transfer;
 mod upload;
+mod writer;
 pub mod zip;
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -48,6 +51,7 @@ use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::object::BucketName;
 use roundel_base::rng::RngExt;
 use roundel_base::site::SiteName;
+use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_proto::object::{Objects, Ring};
 
@@ -78,6 +82,7 @@ pub(crate) struct FileState {
     slots: Arc<Mutex<slot::Slots>>,
     damaged: damage::Damaged,
     history: history::HistoryState,
+    writers: Mutex<writer::Writers>,
     /// Held by the one archive that may have many files.
     large_archive: Arc<tokio::sync::Mutex<()>>,
     /// The last request to this board with each S3 key.
@@ -153,6 +158,38 @@ impl Service {
             Some(site) => Err(FileError::Copied(site)),
             None => Ok(()),
         }
+    }
+
+    /// Like [`Service::check_writable`], for a client at this address.
+    ///
+    /// # Errors
+    /// Those of that method, and [`FileError::Renamed`].
+    pub fn check_writer(&self, client: IpAddr, bucket: &BucketName) -> Result<(), FileError> {
+        self.check_writable(bucket)?;
+        self.check_lister(client, bucket)
+    }
+
+    /// Admits a listing, from which the client may decide what to write or to remove.
+    ///
+    /// # Errors
+    /// [`FileError::Renamed`].
+    pub fn check_lister(&self, client: IpAddr, bucket: &BucketName) -> Result<(), FileError> {
+        self.check_not_renamed(&(client, bucket.clone()), self.now().time)
+    }
+
+    /// Refuses a write that has begun at this time, if a join has renamed its client's bucket.
+    fn check_not_renamed(&self, writer: &writer::Writer, began: Time) -> Result<(), FileError> {
+        let now = self.now().time;
+        let has_moved = lock(&self.shared.files.writers).note(writer.clone(), began, now);
+        let new_name = has_moved.then(|| writer::new_name(&self.env().program.borrow(), &writer.1));
+        new_name
+            .flatten()
+            .map_or(Ok(()), |it| Err(FileError::Renamed(it)))
+    }
+
+    /// Records that this board has left its ring for another.
+    pub(crate) fn note_ring_change(&self, now: Time) {
+        lock(&self.shared.files.writers).moved_at = Some(now);
     }
 
     pub(crate) fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {

@@ -4,6 +4,7 @@
 //! passes the content to `Objects::put` or `Objects::put_part`.
 
 use roundel_base::object::{BLOCK_BYTES, BucketName, ChecksumAlgorithm, Metadata, is_stored_field};
+use roundel_base::time::Time;
 use roundel_proto::object::{Condition, ObjectError, Writer, Written, check_metadata};
 use roundel_wire::conditional::{Conditions, Validators, Verdict, parse_date, strong_tags};
 
@@ -39,6 +40,9 @@ pub struct Upload {
     size: u64,
     bytes_max: u64,
     is_part: bool,
+    service: Service,
+    /// The client with its bucket, and the time at which it began.
+    client: (super::writer::Writer, Time),
 }
 
 /// Content that is stored on a quorum.
@@ -90,6 +94,11 @@ impl Service {
             size: 0,
             bytes_max: plan.length.unwrap_or(plan.bytes_max),
             is_part: plan.is_part,
+            service: self.clone(),
+            client: (
+                (request.head.from.ip(), plan.bucket.clone()),
+                self.now().time,
+            ),
         })
     }
 
@@ -135,7 +144,7 @@ impl Upload {
     /// Waits until all blocks are stored, and releases the transfer slot.
     ///
     /// # Errors
-    /// If a block was not stored.
+    /// If a block was not stored, or [`FileError::Renamed`].
     pub async fn finish(self) -> Result<Uploaded, FileError> {
         let written = match self.is_part {
             true => self.writer.finish_part().await?,
@@ -143,6 +152,8 @@ impl Upload {
         };
         let sums = self.hasher.finish(SMALL_BYTES_MAX as usize).await;
         let sums = sums.map_err(ObjectError::from)?;
+        self.service
+            .check_not_renamed(&self.client.0, self.client.1)?;
         Ok(Uploaded { written, sums })
     }
 }

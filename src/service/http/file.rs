@@ -146,7 +146,7 @@ impl Service {
         };
         self.admit_writer(request, target.name.bucket(), caller)
             .await?;
-        self.check_writable(target.name.bucket())?;
+        self.check_writer(request.head.from.ip(), target.name.bucket())?;
         if let Some(other) = target.other.or(target.earlier.map(|it| it.0)) {
             return Err(Rejection::bad(format!(
                 "this request has no parameter '{other:.64}'; write a '?' in a name as %3F"

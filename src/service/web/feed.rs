@@ -168,6 +168,9 @@ impl Service {
     /// Records an event of the board in the journal, and wakes the feed. Returns the event's name,
     /// as used in triggers, and the board that it concerns.
     pub fn record_event(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
+        if let Event::Merged { .. } = event {
+            self.note_ring_change(now.time);
+        }
         let recorded = self.env().journal.note(now, event);
         self.shared.feed.wakeup.notify_one();
         self.ownership().note_event();
