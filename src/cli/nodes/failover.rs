@@ -21,9 +21,6 @@ pub(super) struct Options {
     /// Resume backups on the one board of two that is left. The offline board stays a member.
     #[arg(long, conflicts_with_all = ["failover", "address", "local_certificate"])]
     carry_on: bool,
-    /// With --carry-on: do not ask whether the other board has run alone.
-    #[arg(short, long, requires = "carry_on")]
-    yes: bool,
     /// Whether one board of two may serve the files alone. Without a value, show the settings.
     #[arg(long, value_name = "on|off", num_args = 0..=1, value_parser = ["on", "off"])]
     failover: Option<Option<String>>,
@@ -40,14 +37,14 @@ impl Options {
     pub(super) async fn run(
         &self,
         client: &mut Client,
-        as_json: bool,
+        (as_json, is_confirmed): (bool, bool),
         out: &mut Out,
     ) -> Result<bool, Failure> {
         let params = json!({"address": self.address,
             "on": self.failover.clone().flatten().map(|it| it == "on"),
             "local": self.local_certificate.as_ref().map(|it| it == "ring")});
         if self.carry_on {
-            carry_on(client, self.yes).await?;
+            carry_on(client, is_confirmed).await?;
         } else if ["address", "on", "local"]
             .iter()
             .any(|it| !params[it].is_null())

@@ -1,6 +1,7 @@
 //! `roundel nodes`: lists the boards of the ring; `--forget` removes one.
 
 mod failover;
+mod removal;
 
 use std::io::Write;
 
@@ -25,12 +26,16 @@ storage, x offline.
 Use --forget for a board that will not come back. Make sure it is powered off first. The other \
 boards take over its keys and restore the missing replicas. --forget also ends the wait for a \
 board that was removed automatically, so that the space of deleted files is freed. To remove a \
-board that is still running, use `roundel leave` instead.")]
+board that is still running, use `roundel leave` instead. If a board that you have removed does \
+come back, you have to accept it.")]
 pub struct Args {
     /// Permanently remove this offline board from the ring. Give its name, its id, or at least the
     /// first 4 digits of the id.
     #[arg(long, value_name = "ID|NAME")]
     forget: Option<String>,
+    /// With --forget or --carry-on: do not ask, even if data could be lost.
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     failover: failover::Options,
     #[command(flatten)]
@@ -55,6 +60,61 @@ async fn find_awaited(client: &mut Client, query: &str) -> Result<String, Failur
     find_board(boards, query, NAME_REMEDY)
 }
 
+/// Removes the board that `query` names.
+async fn forget(
+    client: &mut Client,
+    query: &str,
+    args: &Args,
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let mut state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+    let all = state.cluster.clone();
+    // A board that runs without its disk, or a replacement, may have the offline one's name.
+    let is_meant = |it: &Node| !it.alive && it.name.as_deref() == Some(query);
+    if state.cluster.nodes.iter().any(is_meant) {
+        state.cluster.nodes.retain(is_meant);
+    }
+    let id = match find_board(ids_and_names(&state.cluster.nodes), query, NAME_REMEDY) {
+        Err(unknown) if unknown.kind() == Kind::NotFound => {
+            match find_removed_voter(client, query).await {
+                Some(id) => id,
+                None => find_awaited(client, query).await?,
+            }
+        }
+        found => found?,
+    };
+    if !args.yes {
+        removal::confirm(client, &all, &id).await?;
+    }
+    let result = client.call("remove_node", &json!({"node": id})).await?;
+    if args.client.json {
+        writeln!(out, "{}", result.get())?;
+    } else {
+        let removed = state.cluster.nodes.iter().find(|node| node.hash == id);
+        let name = removed
+            .and_then(|node| node.name.as_deref())
+            .unwrap_or(query);
+        writeln!(
+            out,
+            "removed {} ({}) from the ring",
+            escaped(name),
+            short(&id)
+        )?;
+        out.flush()?;
+        note(&format!(
+            "if it was lost or stolen, also run `roundel key revoke {}`",
+            short(&id)
+        ));
+        note(
+            "keep its disk until `roundel status` shows no problems and you have checked \
+                 your newest files. What it stored alone is only there. If you have an off-site \
+                 copy, that keeps it for a while: run `roundel site restore SITE SHARE --to \
+                 NEW_BUCKET`, and again with --old",
+        );
+    }
+    Ok(())
+}
+
 /// Lists the boards, or removes one.
 ///
 /// # Errors
@@ -64,52 +124,13 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     if args
         .failover
-        .run(&mut client, args.client.json, out)
+        .run(&mut client, (args.client.json, args.yes), out)
         .await?
     {
         return Ok(());
     }
     if let Some(query) = &args.forget {
-        let mut state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-        // A board that runs without its disk, or a replacement, may have the offline one's name.
-        let is_meant = |it: &Node| !it.alive && it.name.as_ref() == Some(query);
-        if state.cluster.nodes.iter().any(is_meant) {
-            state.cluster.nodes.retain(is_meant);
-        }
-        let id = match find_board(ids_and_names(&state.cluster.nodes), query, NAME_REMEDY) {
-            Err(unknown) if unknown.kind() == Kind::NotFound => {
-                match find_removed_voter(&mut client, query).await {
-                    Some(id) => id,
-                    None => find_awaited(&mut client, query).await?,
-                }
-            }
-            found => found?,
-        };
-        let result = client.call("remove_node", &json!({"node": id})).await?;
-        if args.client.json {
-            writeln!(out, "{}", result.get())?;
-        } else {
-            let removed = state.cluster.nodes.iter().find(|node| node.hash == id);
-            let name = removed.and_then(|node| node.name.as_ref()).unwrap_or(query);
-            writeln!(
-                out,
-                "removed {} ({}) from the ring",
-                escaped(name),
-                short(&id)
-            )?;
-            out.flush()?;
-            note(&format!(
-                "if it was lost or stolen, also run `roundel key revoke {}`",
-                short(&id)
-            ));
-            note(
-                "keep its disk until `roundel status` shows no problems and you have checked \
-                 your newest files. What it stored alone is only there. If you have an off-site \
-                 copy, that keeps it for a while: run `roundel site restore SITE SHARE --to \
-                 NEW_BUCKET`, and again with --old",
-            );
-        }
-        return Ok(());
+        return forget(&mut client, query, &args, out).await;
     }
     if args.client.json {
         let result = client.call("get_cluster_state", &json!({})).await?;
