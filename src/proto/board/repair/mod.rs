@@ -447,7 +447,7 @@ impl Repair {
     }
 }
 
-/// The local items that lack a replica. [`EVERY_ITEM`] stands for all of them.
+/// The local items that lack a replica. `EVERY_ITEM` stands for all of them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Lacking {
     pub(super) items: u64,
