@@ -200,6 +200,9 @@ impl KeyRequest<'_> {
                 let mut named = state.asking.iter().filter(|it| ids.contains(&it.id));
                 if let Some(stops) = named.find_map(|it| it.stops.as_ref()) {
                     note(&escaped(&cost_of_accepting(stops)));
+                    if stdin().is_terminal() && stderr().is_terminal() {
+                        crate::remove::ask("Keep this ring, and accept the other?")?;
+                    }
                 }
                 ids
             }
