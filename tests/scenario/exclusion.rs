@@ -107,7 +107,12 @@ fn revoked_board_that_asks_again_is_accepted_and_reports_what_it_brings_back() {
 
 #[test]
 fn board_that_was_removed_during_a_rotation_waits_to_be_accepted() {
-    for (count, rotations) in [(2, 1), (3, 1), (3, 2)] {
+    // With the previous key, the board can compare sides, and finds that there are two rings.
+    for (count, rotations, wait) in [
+        (2, 1, Wait::Choice),
+        (3, 1, Wait::Choice),
+        (3, 2, Wait::Acceptance),
+    ] {
         let mut world = ring(count);
         world.kill(1);
         forget(&mut world, 0, 1);
@@ -116,7 +121,7 @@ fn board_that_was_removed_during_a_rotation_waits_to_be_accepted() {
         }
         world.start(1);
         discover(&mut world);
-        assert_eq!(world.board(1).activity(), Activity::Waits(Wait::Acceptance));
+        assert_eq!(world.board(1).activity(), Activity::Waits(wait));
         assert_ne!(current_kid(&world, 1), current_kid(&world, 0));
         accept(&mut world, 1);
     }
