@@ -47,14 +47,16 @@ fn two_rings_with_a_restic_repository_of_one_name_become_one_with_both() {
     );
     let (_, renamed) = report.split_once("now called ").unwrap();
     let (renamed, _) = renamed.split_once(". ").unwrap();
-    for (board, bucket, name) in [(3, "laptop", "real"), (0, renamed, "trial")] {
+    let check = |board, bucket: &str, name: &str| {
         let script = format!(
             "{} restic check --read-data --no-lock; \
              restic dump --no-lock latest /{name}/file | cmp - {name}/file",
             restic(bucket, name)
         );
         wait::until(bucket, TIMEOUT, || shell(&lab, board, &script));
-    }
+    };
+    check(1, "laptop", "real");
+    check(3, renamed, "trial");
     let value = wait::until("the strong key", TIMEOUT, || {
         shell(&lab, 3, "roundel get strong/who")
     });
@@ -71,6 +73,8 @@ fn two_rings_with_a_restic_repository_of_one_name_become_one_with_both() {
     }
     shell(&lab, 2, "roundel check --dismiss renamed").unwrap();
     wait_status(&lab, 0, "Problems        none");
+    // Until then, the old name was refused on the boards that have joined.
+    check(3, "laptop", "real");
 }
 
 #[test]
