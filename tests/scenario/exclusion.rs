@@ -127,6 +127,126 @@ fn board_that_was_removed_during_a_rotation_waits_to_be_accepted() {
     }
 }
 
+/// Returns a ring whose first `kept` boards and the others have removed each other. Each side has
+/// then written its name to a strong key.
+fn two_rings(count: usize, kept: usize) -> World {
+    let mut world = ring(count);
+    let (home, desk) = (Vec::from_iter(0..kept), Vec::from_iter(kept..count));
+    world.partition(&[&home, &desk]);
+    for (at, others, name) in [(0, &desk, "home"), (kept, &home, "desk")] {
+        others.iter().for_each(|it| forget(&mut world, at, *it));
+        world.run_for(SECOND * 20);
+        world.put(at, "strong/side", name).unwrap();
+        world.put(at, name, "v").unwrap();
+    }
+    world
+}
+
+/// Accepts a board once, and checks that the side of board 0 stays and the other adds its key.
+fn assert_home_stays(world: &mut World, board: usize) {
+    let (id, generation) = (world.nodes[board].id, world.board(0).keys().generation());
+    assert!(waiting(world, 0).contains(&id));
+    world.request(0, Call::Accept { id }).unwrap();
+    discover(world);
+    discover(world);
+    assert!(is_one_ring(world, &Vec::from_iter(0..world.nodes.len())));
+    assert_eq!(world.board(0).keys().generation(), generation);
+    assert_eq!(world.get(board, "strong/side").unwrap(), r#""home""#);
+    assert_eq!(world.scan_keys(0), ["desk", "home", "k", "strong/side"]);
+}
+
+#[test]
+fn ring_that_stays_keeps_its_key_although_the_other_side_has_rotated() {
+    for (count, kept) in [(2, 1), (3, 1), (3, 2), (4, 2)] {
+        let mut world = two_rings(count, kept);
+        let kid = current_kid(&world, 0);
+        rotate(&mut world, kept, None);
+        world.heal();
+        discover(&mut world);
+        assert_home_stays(&mut world, kept);
+        assert!((0..count).all(|at| current_kid(&world, at) == kid));
+    }
+}
+
+#[test]
+fn power_cut_while_a_board_returns_to_the_previous_key_loses_nothing() {
+    for (count, kept) in [(2, 1), (4, 2)] {
+        for delay_ms in [0, 2, 5, 10, 20, 50, 200] {
+            let mut world = two_rings(count, kept);
+            rotate(&mut world, kept, None);
+            world.heal();
+            discover(&mut world);
+            let id = world.nodes[kept].id;
+            world.call(0, Call::Accept { id });
+            world.run_for(Duration::from_millis(delay_ms));
+            restart(&mut world, kept);
+            for _ in 0..3 {
+                discover(&mut world);
+                // After a power cut, the owner may be asked again.
+                if let Some(&id) = waiting(&mut world, 0).first() {
+                    world.request(0, Call::Accept { id }).unwrap();
+                }
+            }
+            discover(&mut world);
+            if current_kid(&world, kept) != current_kid(&world, 0) {
+                // A board that starts without a clock drops its previous key.
+                assert!(world.board(kept).keys().keyring().previous.is_none());
+                assert_eq!(world.get(0, "strong/side").unwrap(), r#""home""#);
+                assert_eq!(
+                    world.get(kept, "desk").unwrap(),
+                    r#""v""#,
+                    "{count} {delay_ms}"
+                );
+                continue;
+            }
+            let all = Vec::from_iter(0..count);
+            assert!(is_one_ring(&mut world, &all), "{count} {delay_ms}");
+            assert_eq!(world.get(kept, "strong/side").unwrap(), r#""home""#);
+            assert_eq!(world.scan_keys(0), ["desk", "home", "k", "strong/side"]);
+        }
+    }
+}
+
+#[test]
+fn one_acceptance_is_enough_after_both_sides_have_rotated() {
+    for (count, kept) in [(2, 1), (3, 1), (3, 2), (4, 2)] {
+        let mut world = two_rings(count, kept);
+        rotate(&mut world, 0, None);
+        rotate(&mut world, kept, None);
+        world.heal();
+        discover(&mut world);
+        assert_home_stays(&mut world, kept);
+    }
+}
+
+/// Returns two rings without a common key, because board `rotates` has ended the old one.
+fn two_rings_without_common_key(count: usize, kept: usize, rotates: usize) -> World {
+    let mut world = two_rings(count, kept);
+    world.request(rotates, Call::RotateNow).unwrap();
+    world.run_for(SECOND * 60);
+    world.heal();
+    discover(&mut world);
+    world
+}
+
+#[test]
+fn side_without_a_common_key_imports_that_of_the_ring_that_stays() {
+    for (count, kept, rotates) in [(2, 1, 1), (2, 1, 0), (3, 1, 1), (4, 2, 2), (4, 2, 0)] {
+        let mut world = two_rings_without_common_key(count, kept, rotates);
+        let key = world.board(0).keys().keyring().current.clone();
+        world.key = Some(key.clone());
+        for at in kept..count {
+            world.kill(at);
+            let stored = &mut world.nodes[at].storage.keyring;
+            *stored = stored.take().map(|it| it.imported(key.clone()));
+        }
+        (kept..count).for_each(|at| world.start(at));
+        discover(&mut world);
+        assert_home_stays(&mut world, kept);
+        assert_eq!(current_kid(&world, 0), key.kid());
+    }
+}
+
 #[test]
 fn revocation_by_a_thief_ends_when_the_board_meets_its_ring() {
     let mut world = ring(3);

@@ -55,6 +55,8 @@ struct KeysBefore {
     next: Option<Kid>,
     confirmed: bool,
     generation: u64,
+    /// The accepted boards of the other ring, if the offer comes from that ring.
+    chosen: Vec<Id>,
 }
 
 impl KeyStore {
@@ -381,6 +383,7 @@ impl Board {
             next: self.keys.keyring().next.as_ref().map(ClusterKey::kid),
             confirmed: self.keys.is_confirmed(),
             generation: self.keys.generation(),
+            chosen: self.chosen_boards(id),
         };
         let roster = self.cx.roster.as_ref();
         let sender = OfferSender {
@@ -399,6 +402,12 @@ impl Board {
         {
             self.adopt_weight(weight);
         }
+        if self.keys.generation() == before.generation {
+            // A new key ends all acceptances, but this one came because of the owner's choice.
+            for board in &before.chosen {
+                self.keys.accept(*board);
+            }
+        }
         self.apply_offer(id, &outcome, admission, before);
     }
 
@@ -416,6 +425,7 @@ impl Board {
                 next,
                 confirmed,
                 generation,
+                ..
             },
         ) = (outcome.kid, before);
         if self.keys.is_shared_with_revoked() {

@@ -35,7 +35,7 @@ use roundel_base::pair::PairState;
 use roundel_base::store::{Batch, Change};
 use roundel_base::time::Time;
 use roundel_base::version::Stamp;
-use roundel_security::key::ClusterKey;
+use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::peer::integrity::{IntegrityMessage, Side};
 use roundel_wire::peer::{Hello, Message};
 
@@ -171,7 +171,11 @@ impl Board {
             return self.links.drop_link(&mut self.cx, id, true);
         }
         self.note_meeting(peer, meeting);
-        if hello.kids.first() != self.kids().first() && (is_chosen || decides.is_some()) {
+        let parts = is_outranked && theirs.accepts;
+        let kept_kid = hello.kids.first().map(|it| Kid(*it));
+        let return_to = kept_kid.filter(|it| parts && self.keys.can_return_to(it));
+        let needs_key = hello.kids.first() != self.kids().first() && return_to.is_none();
+        if needs_key && (is_chosen || decides.is_some()) {
             if let Some(session) = self.links.session(id).filter(|_| is_screened) {
                 session.admit(Admission::Member);
             }
@@ -179,8 +183,8 @@ impl Board {
             return self.send_key(id, false);
         }
         self.links.drop_link(&mut self.cx, id, true);
-        if is_outranked && theirs.accepts {
-            self.part(peer, theirs.horizon);
+        if parts {
+            self.part(peer, theirs.horizon, return_to);
         } else if decides == Some(true) && !self.keys.is_accepted(&peer) {
             // If this fails, it is tried again at the next meeting.
             let _ = self.accept_other_side(&peer);
@@ -299,8 +303,17 @@ impl Board {
         Some(Ok(self.key_state()))
     }
 
+    /// Returns the accepted boards of the other ring, if `link` is one on which sides are compared.
+    pub(super) fn chosen_boards(&self, link: LinkId) -> Vec<Id> {
+        let link = self.links.links.get(&link);
+        let is_meeting = link.is_some_and(|it| matches!(it.state, State::Sides(..)));
+        let boards = self.meetings().flat_map(|it| &it.1.boards).copied();
+        Vec::from_iter(boards.filter(|it| is_meeting && self.keys.is_accepted(it)))
+    }
+
     /// Leaves this side for the ring of `sponsor`, which has had its records up to `horizon`.
-    fn part(&mut self, sponsor: Id, horizon: Option<Stamp>) {
+    /// `return_to` is that ring's cluster key, if this side has replaced it.
+    fn part(&mut self, sponsor: Id, horizon: Option<Stamp>, return_to: Option<Kid>) {
         let cx = &mut self.cx;
         let is_busy = cx.is_leaving() || cx.is_discarding || !cx.is_member(&cx.me);
         if is_busy || cx.phase != Phase::Joined || !self.strong.retire_own_log(cx) {
@@ -314,6 +327,9 @@ impl Board {
         self.scheduler.drop_delays(cx);
         self.integrity.note_parting(cx, horizon);
         self.keys.void_authority();
+        if let Some(kid) = return_to {
+            self.keys.return_to(&kid);
+        }
         self.discard_credential();
         let mut side = self.cx.online_peers();
         side.retain(|it| !meeting.boards.contains(it));

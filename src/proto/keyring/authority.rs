@@ -59,6 +59,28 @@ impl Keys {
         self.is_dirty = true;
     }
 
+    /// Returns whether this is the previous key, and an ordinary rotation has replaced it. A key
+    /// file with the current key would undo the return at the next start.
+    pub(crate) fn can_return_to(&self, kid: &Kid) -> bool {
+        let keyring = &self.keyring;
+        (keyring.previous.as_ref()).is_some_and(|it| it.kid() == *kid)
+            && !self.previous_compromised
+            && keyring.next.is_none()
+            && self.key_file != Some(keyring.current.kid())
+    }
+
+    /// Undoes the last rotation if [`Keys::can_return_to`] allows it, so that the ring which has
+    /// accepted this board keeps its key, and with it its tokens.
+    pub(crate) fn return_to(&mut self, kid: &Kid) {
+        let is_allowed = self.can_return_to(kid);
+        if let Some(key) = self.keyring.previous.take_if(|_| is_allowed) {
+            self.lineage.note_restored(&key);
+            self.keyring.current = key;
+            self.earlier.clear();
+            self.is_dirty = true;
+        }
+    }
+
     /// Forgets the former ring, after this board has adopted the key of another.
     pub(super) fn leave_former_ring(&mut self, how: Admission, lineage: &Lineage) {
         self.void_authority();

@@ -89,6 +89,12 @@ impl Lineage {
         self.add_digests(&[digest(key)]);
     }
 
+    /// Records that this board signs with a replaced key again.
+    pub(super) fn note_restored(&mut self, key: &ClusterKey) {
+        let restored = digest(key);
+        self.past.retain(|it| *it != restored);
+    }
+
     /// Returns the lineage to send to another board together with the key.
     pub fn for_offer(&self, key: &ClusterKey) -> Lineage {
         Lineage {
