@@ -93,6 +93,7 @@
 //! | L1 | [`telemetry`] | process-wide counters | their readers |
 //! | L1 | [`config`] | the configuration and its validation | files, the environment |
 //! | L2 | [`proto`] | the state machines | sockets, files, clocks, entropy |
+//! | L2 | [`offsite`] | the format of an encrypted off-site copy | where its objects are |
 //! | L2 | [`script`] | script jobs, and the trait that runs them | the purpose of a job |
 //! | L3 | [`service`] | methods, access control, error codes | transports |
 //! | L4 | [`runtime`] | sockets, files, clocks, threads | the meaning of messages |
@@ -187,6 +188,8 @@
 //!   reach their router reach each other. If both have written alone, a file beats its removal.
 //! - An object in the copy of a site's share once was the source's. It leaves the copy only by way
 //!   of the old objects or the history, where it stays for its days.
+//! - The copy of a whole ring leaves its source encrypted, except for restic's files, single shares
+//!   and what the keeper had without encryption before. One nonce never encrypts two contents.
 //! - In a bucket with history, a write is logged before it is visible. Its entry leaves the log
 //!   only by way of the trash, unless it is thinned or the owner keeps no trash.
 //! - A site sends a vote in a council only after it has stored it, and never signs two messages for
@@ -215,10 +218,10 @@
 pub use {
     roundel_base as base, roundel_cli as cli, roundel_config as config, roundel_council as council,
     roundel_decube as decube, roundel_etcd as etcd, roundel_media as media, roundel_node as node,
-    roundel_proto as proto, roundel_restic as restic, roundel_runtime as runtime, roundel_s3 as s3,
-    roundel_script as script, roundel_security as security, roundel_service as service,
-    roundel_site as site, roundel_telemetry as telemetry, roundel_webdav as webdav,
-    roundel_wire as wire,
+    roundel_offsite as offsite, roundel_proto as proto, roundel_restic as restic,
+    roundel_runtime as runtime, roundel_s3 as s3, roundel_script as script,
+    roundel_security as security, roundel_service as service, roundel_site as site,
+    roundel_telemetry as telemetry, roundel_webdav as webdav, roundel_wire as wire,
 };
 
 // Only the bench uses these. They cannot be dev-dependencies, because those cannot be optional.

@@ -56,6 +56,16 @@ pub fn verify(password: &str, phc: &str) -> Result<bool, PasswordError> {
     Ok(equal(&output, &expected))
 }
 
+/// Hashes a password with the cost and the salt of a PHC string whose last field is left out.
+///
+/// # Errors
+/// [`PasswordError`].
+pub fn rehash(password: &str, settings: &str) -> Result<String, PasswordError> {
+    let with = |output: [u8; HASH_BYTES]| format!("{settings}${}", STANDARD_NO_PAD.encode(output));
+    let (memory_kib, passes, salt, _) = parse(&with([0; _])).ok_or(PasswordError::Damaged)?;
+    run_argon2(password, &salt, memory_kib, passes).map(with)
+}
+
 /// Returns whether the text is a hash that [`verify`] accepts.
 pub fn is_hash(phc: &str) -> bool {
     parse(phc).is_some()

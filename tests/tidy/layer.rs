@@ -17,12 +17,13 @@ use crate::lexer;
 use crate::rule::finding;
 
 /// The height of each layer. Layers of equal height may not import each other.
-const LAYERS: [(&str, u32); 19] = [
+const LAYERS: [(&str, u32); 20] = [
     ("base", 0),
     ("wire", 10),
     ("security", 10),
     ("telemetry", 10),
     ("config", 10),
+    ("offsite", 20),
     ("proto", 20),
     ("script", 25),
     ("service", 30),

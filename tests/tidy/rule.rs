@@ -21,12 +21,13 @@ const LONG_FUNCTION_MARK: &str = "// Long function: ";
 const REASON_MIN: usize = 15;
 
 /// Layers that touch no clock, socket, file, thread, process, terminal or entropy.
-const PURE: [&str; 9] = [
+const PURE: [&str; 10] = [
     "base",
     "wire",
     "security",
     "telemetry",
     "config",
+    "offsite",
     "proto",
     "front",
     "script",
