@@ -4,9 +4,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::object::BucketName;
+use crate::object::{BucketName, Metadata};
 use crate::strong::PREFIX as STRONG_PREFIX;
 
 /// Sites of a ring, including those whose invitation is not used yet.
@@ -36,8 +36,15 @@ pub const CALL_TIME_MAX: Duration = Duration::from_secs(10);
 /// The distance of the default site port from the board's port.
 pub const PORT_OFFSET: u16 = 80;
 
+/// The header field of a file that was moved or copied out of a bucket which is left out of an
+/// off-site copy. Its value is that bucket's name.
+pub const LEFT_OUT_FIELD: &str = "x-amz-meta-left-out-with";
+
 /// The text before a shared prefix of keys.
 const KEYS_MARK: &str = "keys:";
+// The prefixes of keys under which definitions store the two parts that only a whole ring has.
+const SETTINGS: &str = "\u{1}settings";
+const STRONG_KEYS: &str = "\u{1}strong keys";
 
 /// The reason why a text is not the name of a site or a share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -99,13 +106,19 @@ impl fmt::Display for SiteName {
 }
 
 /// Data that a site may copy. Its text form is `BUCKET` or `keys:PREFIX`.
+///
+/// JSON has that form. The last two exist only as parts of a whole ring.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[serde(remote = "Self")]
 pub enum Share {
     /// The files of a bucket.
-    Bucket(BucketName),
+    Bucket(#[serde(with = "bucket_text")] BucketName),
     /// The ordinary keys with this prefix, which may be empty.
     Keys(String),
+    /// The strong keys, without locks.
+    StrongKeys,
+    /// The settings and scripts. Offering them offers the whole ring.
+    Settings,
 }
 
 impl Share {
@@ -115,6 +128,8 @@ impl Share {
     /// [`NameError::Share`] or [`NameError::StrongKeys`].
     pub fn parse(text: &str) -> Result<Self, NameError> {
         match text.strip_prefix(KEYS_MARK) {
+            Some(SETTINGS) => Ok(Share::Settings),
+            Some(STRONG_KEYS) => Ok(Share::StrongKeys),
             Some(prefix) if prefix.starts_with(STRONG_PREFIX) => Err(NameError::StrongKeys),
             Some(prefix) if prefix.len() <= TEXT_BYTES_MAX => Ok(Share::Keys(prefix.to_owned())),
             _ => BucketName::new(text)
@@ -122,19 +137,49 @@ impl Share {
                 .map_err(|_| NameError::Share),
         }
     }
-}
 
-impl TryFrom<String> for Share {
-    type Error = NameError;
+    /// Returns whether it exists only as a part of a whole ring.
+    pub fn is_reserved(&self) -> bool {
+        matches!(self, Share::StrongKeys | Share::Settings)
+    }
 
-    fn try_from(text: String) -> Result<Self, NameError> {
-        Share::parse(&text)
+    /// Returns the bucket, if it is one.
+    pub fn bucket(&self) -> Option<&BucketName> {
+        match self {
+            Share::Bucket(bucket) => Some(bucket),
+            _ => None,
+        }
     }
 }
 
-impl From<Share> for String {
-    fn from(share: Share) -> String {
-        share.to_string()
+impl Serialize for Share {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match serializer.is_human_readable() {
+            true => serializer.collect_str(self),
+            false => Share::serialize(self, serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Share {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = match deserializer.is_human_readable() {
+            true => String::deserialize(deserializer)?,
+            false => Share::deserialize(deserializer)?.to_string(),
+        };
+        Share::parse(&text).map_err(de::Error::custom)
+    }
+}
+
+mod bucket_text {
+    use super::{BucketName, Deserialize, Deserializer, Serializer, de};
+
+    pub(super) fn serialize<S: Serializer>(name: &BucketName, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(name.as_str())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<BucketName, D::Error> {
+        BucketName::new(&String::deserialize(from)?).map_err(de::Error::custom)
     }
 }
 
@@ -143,6 +188,8 @@ impl fmt::Display for Share {
         match self {
             Share::Bucket(bucket) => bucket.fmt(f),
             Share::Keys(prefix) => write!(f, "{KEYS_MARK}{prefix}"),
+            Share::StrongKeys => write!(f, "{KEYS_MARK}{}", STRONG_KEYS),
+            Share::Settings => write!(f, "{KEYS_MARK}{}", SETTINGS),
         }
     }
 }
@@ -221,6 +268,12 @@ impl CopyProblem {
             CopyProblem::Remote(_) | CopyProblem::Local(_) | CopyProblem::Changed(_)
         )
     }
+}
+
+/// Sets the [`LEFT_OUT_FIELD`] of a file that comes from this bucket.
+pub fn mark_left_out(metadata: &mut Metadata, bucket: &str) {
+    metadata.retain(|(name, _)| name != LEFT_OUT_FIELD);
+    metadata.push((LEFT_OUT_FIELD.to_owned(), bucket.to_owned()));
 }
 
 #[cfg(test)]

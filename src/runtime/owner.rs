@@ -276,6 +276,18 @@ impl OwnerStore for Keeper {
         })
     }
 
+    fn rehash(
+        self: Arc<Self>,
+        password: String,
+        settings: String,
+    ) -> BoxFuture<'static, Option<String>> {
+        Box::pin(async move {
+            let _hashing = self.hashing.lock().await;
+            let hash = tokio::task::spawn_blocking(move || password::rehash(&password, &settings));
+            hash.await.ok()?.ok()
+        })
+    }
+
     fn ask(self: Arc<Self>, source: IpAddr, ask: OwnerRequest) -> SessionFuture {
         Box::pin(self.authenticate(source, ask))
     }

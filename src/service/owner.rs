@@ -129,6 +129,12 @@ pub trait OwnerStore: Send + Sync {
     fn hash(&self) -> Option<String>;
     /// Returns whether a password has this hash. It takes as long as a login.
     fn verify(self: Arc<Self>, password: String, hash: String) -> BoxFuture<'static, bool>;
+    /// Hashes a password with the settings of another hash. It takes as long as a login.
+    fn rehash(
+        self: Arc<Self>,
+        password: String,
+        settings: String,
+    ) -> BoxFuture<'static, Option<String>>;
     /// Handles a request and, on success, begins a session.
     fn ask(self: Arc<Self>, source: IpAddr, ask: OwnerRequest) -> SessionFuture;
 }
@@ -340,6 +346,9 @@ impl Service {
         if !was_claimed {
             self.ownership().on_first_password().await;
             self.failover().on_first_claim().await;
+        }
+        if let Some(sites) = self.site_links() {
+            sites.note_login().await;
         }
         let host = fields.host.iter().flat_map(|it| it.split(':')).next();
         self.failover()

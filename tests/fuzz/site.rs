@@ -10,7 +10,9 @@ use roundel_base::member::ClusterId;
 use roundel_base::object::BLOCK_BYTES;
 use roundel_base::site::Share;
 use roundel_base::time::Time;
+use roundel_offsite::{KeyFile, Name};
 use roundel_service::front::portable::PortableSettings;
+use roundel_site::Protocol;
 use roundel_site::machine::link::{Event, Link, LinkError};
 use roundel_site::wire::{
     Address, Chunk, Comparison, Hello, Invitation, Message, Origin, PIECE_BYTES_MAX, Refusal,
@@ -38,6 +40,8 @@ pub fn hello(rate_kib: u32) -> Hello {
         ticket_key: None,
         copies: Vec::new(),
         council: None,
+        requested: 0,
+        encryption: Default::default(),
     }
 }
 
@@ -74,6 +78,13 @@ pub fn message(bytes: &[u8]) {
             assert_eq!(Message::take(&mut encoded), Ok(Some(message)));
         }
     }
+    if let Some(file) = KeyFile::decode(bytes) {
+        assert_eq!(KeyFile::decode(&file.encode()), Some(file));
+    }
+    let text = String::from_utf8_lossy(bytes);
+    assert!(Name::parse(&text).is_none_or(|name| name.to_string() == text));
+    let mut previous = Link::new(Time::ZERO, true, hello(8)).with_protocol(Protocol::Previous);
+    let _ = previous.handle_bytes(Time::ZERO, bytes);
     if let Some(comparison) = Comparison::decode(bytes) {
         assert_eq!(Comparison::decode(&comparison.encode()), Some(comparison));
     }

@@ -58,6 +58,7 @@ fn interrupted<T: 'static>(
 async fn move_folder(objects: &Objects<TaskRing>, round: usize) -> Result<bool, ObjectError> {
     let (from, to) = (name(&format!("from{round}")), name(&format!("to{round}")));
     let relocation = Relocation {
+        is_left_out: false,
         from: &from,
         to: &to,
         keys: &objects.contents(&from).await?.unwrap(),

@@ -14,7 +14,7 @@ use roundel_service::Service;
 use roundel_site::Sites;
 use roundel_site::machine::link::Event;
 use roundel_site::wire::{Greeting, Verdict};
-use roundel_site::{Destination, Dialer, SiteLink};
+use roundel_site::{Destination, Dialer, Protocol, SiteLink};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -98,7 +98,7 @@ async fn dial(board: Board, service: Service, pairing: Id) {
 async fn run(service: &Service, peer: Board, pairing: Id, connection: Connection) {
     let from = (peer.id(), [192, 0, 2, 1].into());
     let sites = Sites::of(service);
-    let Ok(link) = sites.open_site_link(pairing, from).await else {
+    let Ok(link) = sites.open_site_link(pairing, from, Protocol::Current).await else {
         return;
     };
     let (writer, mut reader) = connection;

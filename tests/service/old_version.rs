@@ -33,10 +33,11 @@ fn keeper_lists_the_old_versions_from_any_position_and_reads_them() {
             let share = &Share::Bucket(BucketName::new("none.old").unwrap());
             let origin = || Origin::Old(share.clone());
             let ask = async |request| {
-                Collection { objects, share }
+                Collection::new(objects, share)
                     .respond_old(&bucket, &request, 0)
                     .await
                     .unwrap()
+                    .encode()
             };
             let list = async |after| {
                 let response = ask(Request::Compare {

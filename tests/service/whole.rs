@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use roundel_offsite::{Cipher, CopyKey, Domain, Name, Root, Span};
 use serde_json::{Value, json};
 
 use crate::client::{http, insist, rpc, until};
@@ -18,6 +19,9 @@ const KEEPER: usize = 1;
 const NEW_HOME: usize = 2;
 const ROUNDS: usize = 6;
 const FILE_BYTES: usize = 60_000;
+/// The key files, pages and roots of all buckets and rounds. With the rest of the margin, this is
+/// less than a bucket's files.
+const INVENTORY_BYTES: usize = 60_000;
 /// More than a hello of an earlier release can list.
 const MANY_BUCKETS: usize = 18;
 
@@ -29,6 +33,8 @@ type Files = BTreeMap<String, BTreeMap<String, Bytes>>;
 struct Source {
     files: Files,
     contents: usize,
+    /// The key on the recovery sheet.
+    key: String,
 }
 
 impl Source {
@@ -83,9 +89,54 @@ impl Source {
         }
     }
 
+    /// Shares the ring, and confirms its sheet.
+    async fn share(&mut self, params: Value) {
+        insist(HOME, "set_site", params).await;
+        let sheet = insist(HOME, "get_copy_key", json!({"site": "site1"})).await;
+        self.key = sheet["key"].as_str().unwrap().to_owned();
+        insist(
+            HOME,
+            "set_site",
+            json!({"name": "site1", "has_sheet": true}),
+        )
+        .await;
+    }
+
+    /// Reads the keeper's copy. Of an encrypted bucket, it returns the files of all its roots.
+    async fn read_copy(&self) -> Option<Files> {
+        let (cipher, mut all) = (
+            Cipher::new(&CopyKey::parse(&self.key)?),
+            read(KEEPER, "site0.").await?,
+        );
+        for objects in all.values_mut() {
+            let mut files = objects.clone();
+            files.retain(|key, _| Name::parse(key).is_none());
+            for (key, sealed) in &*objects {
+                let Some(Name::Root(id)) = Name::parse(key) else {
+                    continue;
+                };
+                for page in Root::open(&cipher, id, sealed).unwrap().pages {
+                    for entry in page
+                        .open(&cipher, objects.get(&page.name().to_string())?)
+                        .unwrap()
+                    {
+                        let (stored, span) = (
+                            objects.get(&entry.object_key(&cipher, page.tag))?,
+                            Span::whole(entry.size),
+                        );
+                        let content = cipher.decrypt(Domain::File, entry.content?, &span, stored);
+                        files.insert(entry.name, content.unwrap().into());
+                    }
+                }
+            }
+            *objects = files;
+        }
+        Some(all)
+    }
+
     fn keep(&self, flag: &str) -> Value {
         json!({"site": "site0", "share": "*", flag: true,
-            "max_bytes": self.contents * FILE_BYTES + FILE_BYTES * 3 / 4})
+            "max_bytes": self.contents * FILE_BYTES + FILE_BYTES * 3 / 4 + INVENTORY_BYTES})
     }
 }
 
@@ -148,7 +199,7 @@ async fn converge(source: &Source) {
             rpc(KEEPER, "set_copy", &source.keep("accept_removals")).await;
             pause(25_000..30_000).await;
         }
-        (is_complete(&copy) && read(KEEPER, "site0.").await? == source.files).then_some(())
+        (is_complete(&copy) && source.read_copy().await? == source.files).then_some(())
     })
     .await;
 }
@@ -201,10 +252,17 @@ pub async fn run() {
     for key in ["lamp", "strong/door"] {
         insist(HOME, "put", json!({"key": key, "value": "on"})).await;
     }
-    insist(HOME, "set_site", json!({"name": "site1", "share": "*"})).await;
+    put_special_keys().await;
+    source.share(json!({"name": "site1", "share": "*"})).await;
     insist(KEEPER, "set_copy", source.keep("now")).await;
     for round in 0..ROUNDS {
         source.change(round).await;
+        insist(HOME, "put", json!({"key": "lamp", "value": "on"})).await;
+        if round == 2 {
+            // A bucket that was shared by its name is converted, while boards restart.
+            let again = json!({"name": "site1", "unshare": "photos", "share": "photos"});
+            insist(HOME, "set_site", again).await;
+        }
         insist(KEEPER, "set_copy", source.keep("now")).await;
         pause(0..20_000).await;
         any_board(random(0..2)).await.restart().await;
@@ -219,9 +277,24 @@ pub async fn run() {
             .all(|it| it["part"] == true),
         "{copies}"
     );
+    attack_and_burn(source).await;
+}
 
-    let originals = source.files.clone();
-    source.add("photos", &["1", "2", "3", "4"]).await;
+async fn attack_and_burn(mut source: Source) {
+    let kept = until("the objects", async || read(KEEPER, "site0.").await).await;
+    let mut names = kept.values().flat_map(BTreeMap::keys);
+    assert!(
+        names.all(|it| Name::parse(it).is_some()),
+        "a file is not encrypted"
+    );
+
+    let mut originals = source.files.clone();
+    source.add("photos", &["1", "2", "3", "4", "added"]).await;
+    let added = source.files["photos"]["added"].clone();
+    originals
+        .get_mut("photos")
+        .unwrap()
+        .insert("added".into(), added);
     insist(KEEPER, "set_copy", source.keep("now")).await;
     let is_held = |it: &Value| {
         it["held_parts"] == json!(["photos"]) && it["lacking"] == 0 && it["running"] == false
@@ -229,11 +302,37 @@ pub async fn run() {
     site(HOME, "the hold", |it| is_held(&it["remote_ring_copy"])).await;
     assert_eq!(codes(HOME).await, ["site_copy_held"]);
     boards(HOME).into_iter().for_each(|it| it.kill());
-    restore(&originals).await;
+    restore(&originals, &source.key).await;
 }
 
-async fn restore(originals: &Files) {
+async fn put_special_keys() {
+    let expiring = json!({"key": "strong/guest", "value": "1234", "ttl_s": 23 * 86_400});
+    insist(HOME, "put", expiring).await;
+    insist(HOME, "put", json!({"key": "colour", "value": "red"})).await;
+    insist(HOME, "add_count", json!({"key": "bell", "by": 17})).await;
+}
+
+/// The new ring has counted the bell once, and chosen another colour.
+async fn check_special_keys(restore: &Value) {
+    let get = async |key: &str| insist(NEW_HOME, "get", json!({"key": key})).await["value"].take();
+    assert_eq!(get("strong/guest").await, "1234");
+    assert_eq!(
+        [get("bell").await, get("colour").await],
+        [json!(18), json!("blue")]
+    );
+    assert_eq!(restore["skipped_keys"], json!(["colour"]), "{restore}");
+    let line = format!(
+        "GET /files/{}keys/colour",
+        restore["report"].as_str().unwrap()
+    );
+    let skipped = until(&line, async || http(NEW_HOME, &line, Bytes::new()).await).await;
+    assert_eq!(skipped, "\"red\"");
+}
+
+async fn restore(originals: &Files, key: &str) {
     add_ring(random(1..3)).await;
+    insist(NEW_HOME, "add_count", json!({"key": "bell"})).await;
+    insist(NEW_HOME, "put", json!({"key": "colour", "value": "blue"})).await;
     let invitation = line::invite(NEW_HOME, KEEPER).await;
     insist(
         KEEPER,
@@ -262,6 +361,17 @@ async fn restore(originals: &Files) {
         "the owner must choose"
     );
     restore["before_change"] = true.into();
+    let unlock = |secret: &str| json!({"site": "site1", "secret": secret});
+    assert_eq!(
+        rpc(NEW_HOME, "unlock_copy", &unlock(&"0".repeat(32))).await,
+        None
+    );
+    assert_eq!(
+        rpc(NEW_HOME, "restore_copy", &restore).await,
+        None,
+        "it has no key"
+    );
+    insist(NEW_HOME, "unlock_copy", unlock(key)).await;
     insist(NEW_HOME, "restore_copy", restore).await;
     pause(0..3_000).await;
     any_board(random(KEEPER..NEW_HOME + 1))
@@ -276,7 +386,13 @@ async fn restore(originals: &Files) {
         done["shares_ring"] == true && done["ring_restore"]["missing"] == 0,
         "{done}"
     );
-    assert!(until("the files", async || read(NEW_HOME, "").await).await == *originals);
+    let mut files = until("the files", async || read(NEW_HOME, "").await).await;
+    assert!(files.remove("restore-report").is_some() && files == *originals);
+    check_special_keys(&done["ring_restore"]).await;
+    check_settings_and_next_copy(key).await;
+}
+
+async fn check_settings_and_next_copy(key: &str) {
     for key in ["lamp", "strong/door"] {
         let item = insist(NEW_HOME, "get", json!({"key": key})).await;
         assert!(item.to_string().contains("\"on\""), "{item}");
@@ -295,7 +411,14 @@ async fn restore(originals: &Files) {
     .await;
     until("the copy resumes", async || {
         pause(5_000..6_000).await;
-        http(KEEPER, "GET /files/site0.later/file", Bytes::new()).await
+        let key = key.to_owned();
+        let copy = Source {
+            key,
+            ..Source::default()
+        }
+        .read_copy()
+        .await?;
+        copy.get("later")?.get("file").cloned()
     })
     .await;
 }
@@ -313,7 +436,7 @@ pub async fn run_left_out() {
         None,
         "a typo is refused"
     );
-    insist(HOME, "set_site", share("diary")).await;
+    source.share(share("diary")).await;
     insist(KEEPER, "set_copy", source.keep("now")).await;
     let copy = site(HOME, "the time left", |it| {
         it["remote_ring_copy"]["left_s"].is_u64()
@@ -339,8 +462,24 @@ pub async fn run_left_out() {
         insist(HOME, "get_sites", json!({})).await["only_at_home"],
         json!(["diary"])
     );
+    copy_what_is_left_out(&source).await;
     leave_out_later(&mut source, diary).await;
     restore_at_full_speed(&mut source).await;
+}
+
+/// A copy in a bucket that has files is marked, and does not travel.
+async fn copy_what_is_left_out(source: &Source) {
+    let copy = json!({"bucket": "diary", "key": "secret", "to": "photos/secret"});
+    insist(HOME, "copy_object", copy).await;
+    insist(HOME, "set_site", json!({"name": "site1", "unshare": "*"})).await;
+    insist(HOME, "set_site", json!({"name": "site1", "share": "*"})).await;
+    converge(source).await;
+    insist(
+        HOME,
+        "remove_object",
+        json!({"bucket": "photos", "key": "secret"}),
+    )
+    .await;
 }
 
 /// What is left out later stays until the keeper accepts that, and is not shared by its restore.
@@ -356,7 +495,7 @@ async fn leave_out_later(source: &mut Source, diary: BTreeMap<String, Bytes>) {
     })
     .await;
     assert_eq!(
-        read(KEEPER, "site0.").await.unwrap()["photos"],
+        source.read_copy().await.unwrap()["photos"],
         source.files["photos"]
     );
     site(HOME, "its report", |it| {

@@ -192,6 +192,7 @@ async fn fill(
 async fn relocate(objects: &Store, number: usize, model: &Shared) -> Result<(), ObjectError> {
     let (from, to) = (name("from", number, ""), name("to", number, ""));
     let relocation = Relocation {
+        is_left_out: false,
         from: &from,
         to: &to,
         keys: &objects.contents(&from).await?.unwrap(),

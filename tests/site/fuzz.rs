@@ -82,6 +82,7 @@ fn message_inputs() -> Inputs {
         now_ms: 2,
         heads: Some(vec![head(".."), head("a/ä")]),
         has_more: false,
+        ..Comparison::default()
     };
     let description = Some(Description {
         size: 6 << 20,

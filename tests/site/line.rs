@@ -12,7 +12,7 @@ use roundel_base::rng::{Rng, RngExt};
 use roundel_base::site::Share;
 use roundel_base::time::Time;
 use roundel_proto::object::Objects;
-use roundel_site::machine::collection::Collection;
+use roundel_site::machine::collection::{Answer, Collection};
 use roundel_site::machine::copy::Response;
 use roundel_site::machine::link::{Event, Link, LinkError};
 use roundel_site::wire::{Chunk, Comparison, HEADS_MAX, Head, Refusal, Request};
@@ -158,12 +158,14 @@ impl Line {
             let respond = async move {
                 let (objects, share) = (&Objects::new(board), &share);
                 let now_ms = clock.get().now().wall.0;
-                let honest = Collection { objects, share }
+                let mut answer = Collection::new(objects, share)
                     .respond(&request, now_ms)
                     .await?;
-                if is_stale && matches!(request, Request::Compare { .. }) {
-                    return Ok(Comparison::mark_stale(&honest, false));
+                if let (true, Answer::Comparison(comparison)) = (is_stale, &mut answer) {
+                    comparison.is_stale = true;
+                    return Ok(answer.encode());
                 }
+                let honest = answer.encode();
                 Ok(lie.map_or(honest.clone(), |lie| falsify(lie, &request, honest)))
             };
             let other = self.serving.replace((number, Box::pin(respond)));

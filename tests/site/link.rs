@@ -255,14 +255,18 @@ fn link_must_begin_with_a_hello_of_a_known_version() {
         }))
     };
     assert_eq!(first(of_versions(vec![1, 2])), Err(LinkError::Version));
-    assert_eq!(first(of_versions(vec![1, 2, 3])), Ok(()));
+    assert_eq!(first(of_versions(vec![1, 2, 3])), Err(LinkError::Version));
+    assert_eq!(
+        first(of_versions(vec![roundel_site::wire::VERSION])),
+        Ok(())
+    );
 }
 
 #[test]
 fn malformed_or_oversized_message_ends_the_link() {
     for message in [
         Message::Hello(Box::new(hello(0))),
-        Message::Request(1, read(BLOCK_BYTES + 1)),
+        Message::Request(1, read(roundel_offsite::READ_BYTES_MAX as usize + 1)),
         Message::Shout("a".into(), zeros(PIECE_BYTES_MAX + 1)),
         piece(1, true, PIECE_BYTES_MAX + 1),
     ] {

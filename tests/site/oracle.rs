@@ -56,6 +56,7 @@ impl Oracle {
         let bucket = match pass.plan.target.clone() {
             Share::Bucket(bucket) => bucket,
             Share::Keys(prefix) => return check_restored_key(scene, &prefix, change),
+            part => panic!("{part} is only a part of a ring"),
         };
         let rules = pass.plan.rules.clone();
         if [

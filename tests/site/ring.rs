@@ -239,7 +239,7 @@ impl Store {
                 })
             }
             Call::Mutate { key, mutation, .. } => {
-                assert!(matches!(mutation, Mutation::Replace { .. }));
+                assert!(matches!(mutation, Mutation::Join(_)));
                 let before = self.value(&key).cloned();
                 let version = self.mutate(&key, &mutation)?;
                 let after = self.value(&key).map(|it| shown(it.clone(), &version));

@@ -155,7 +155,7 @@ impl Story {
     fn name(&self, name: &str) -> String {
         match &self.world.source.share {
             Share::Keys(prefix) => format!("{prefix}{name}"),
-            Share::Bucket(_) => name.to_owned(),
+            _ => name.to_owned(),
         }
     }
 

@@ -81,7 +81,7 @@ impl Source {
         let bytes = NOISE.slice(self.writes..self.writes + sizes.iter().sum::<usize>());
         let written = match self.share {
             Share::Bucket(_) => self.put_object(name, bytes, sizes),
-            Share::Keys(_) => self.put_key(name, bytes),
+            _ => self.put_key(name, bytes),
         };
         let versions = self.history.entry(name.to_owned()).or_default();
         versions.push(written.clone());
@@ -97,7 +97,7 @@ impl Source {
     pub fn key(&self, name: &str) -> Key {
         match &self.share {
             Share::Bucket(bucket) => key::object(&ObjectName::new(bucket.clone(), name).unwrap()),
-            Share::Keys(_) => Key::new(name).unwrap(),
+            _ => Key::new(name).unwrap(),
         }
     }
 

@@ -131,6 +131,7 @@ impl World {
             ring: ClusterId([0; 16]),
             binding: 0,
             acceptance: 0,
+            is_converting: false,
         };
         World {
             rng: rng(0),
@@ -141,6 +142,7 @@ impl World {
                 origin: Origin::Share(share.clone()),
                 target: Share::Bucket(bucket("home.copy")),
                 rules: Some(rules),
+                restore: Default::default(),
             },
             server: Server {
                 board,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::state::check_name;
+use super::{Actor, Entry, Field, Lane, Part};
 use super::{COUNT_MAX, JOINED_BYTES_MAX, Kind, MergeError, Merged, NAMES_MAX, RECORD_BYTES_MAX};
 use crate::id::Id;
 use crate::item::{Record, Value};
@@ -60,6 +61,47 @@ impl Mutation {
             Mutation::Join(state) => state.parts.iter().map(|part| part.kind).max(),
             Mutation::Assign { .. } => None,
         }
+    }
+
+    /// Returns the change that joins a copied value, in the form that a get returns, with whatever
+    /// the key holds. All restores share one actor, so a repetition counts once. The fields that
+    /// the key has already stay.
+    ///
+    /// # Errors
+    /// If the JSON does not fit the type.
+    pub fn restoring(kind: Kind, json: &[u8], now: Stamp) -> Result<Self, MergeError> {
+        let (count, entries) = match Content::parse(kind, json)? {
+            Content::Count(count) => (count, Vec::new()),
+            Content::Entries(entries) => (0, entries),
+        };
+        let lane = Lane {
+            from: 0,
+            to: entries.len() as u64,
+            plus: count.max(0).unsigned_abs(),
+            minus: count.min(0).unsigned_abs(),
+            born: now,
+            last: now,
+        };
+        let entries = (1..).zip(entries).map(|(number, (name, json))| Entry {
+            number,
+            name,
+            field: json.map(|json| Field {
+                stamp: Stamp(1),
+                json,
+            }),
+        });
+        // The numbers of entries depend on the content, so other content needs another actor.
+        let content = if kind == Kind::Counter { &[] } else { json };
+        let part = Part {
+            kind,
+            actor: Actor::named(&format!("restore {}", Id::of(content))),
+            lanes: vec![lane],
+            entries: entries.collect(),
+        };
+        Ok(Mutation::Join(Merged {
+            since: Stamp(0),
+            parts: vec![part],
+        }))
     }
 
     /// Returns the approximate size of the change in bytes.

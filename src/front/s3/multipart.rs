@@ -162,6 +162,12 @@ impl S3Call {
         algorithm: Option<ChecksumAlgorithm>,
     ) -> Result<Uploaded, Error> {
         let object = self.source(from).await?.object;
+        let follows = self.service.follow_left_out(from.name.bucket(), bucket);
+        if follows.await.map_err(failed)? {
+            let message = "the source is left out of the off-site copy, and a file that is copied \
+                           in parts cannot stay so; copy it with `roundel cp`, or in one request";
+            return Err(Error::new(Code::InvalidRequest, message));
+        }
         let size = object.size();
         let range = from.range.clone().unwrap_or(0..size);
         if range.end > size {

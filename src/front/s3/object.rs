@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use roundel_base::object::{ChecksumAlgorithm, Content, Metadata, Object, ObjectName};
+use roundel_base::site::{LEFT_OUT_FIELD, mark_left_out};
 use roundel_proto::object::history::HistoryError;
 use roundel_proto::object::{Attributes, Committed, ObjectError, Source, check_metadata};
 use roundel_service::file::Uploaded;
@@ -89,7 +90,17 @@ impl S3Call {
             return Err(Error::new(Code::InvalidRequest, message));
         }
         let mut source = self.source(from).await?;
-        let metadata = metadata.unwrap_or_else(|| source.object.metadata.clone());
+        let mut metadata = metadata.unwrap_or_else(|| source.object.metadata.clone());
+        let follows = self
+            .service
+            .follow_left_out(from.name.bucket(), name.bucket());
+        let origin = follows
+            .await
+            .map_err(failed)?
+            .then(|| from.name.bucket().as_str());
+        if let Some(bucket) = origin.or(source.object.header(LEFT_OUT_FIELD)) {
+            mark_left_out(&mut metadata, bucket);
+        }
         self.check_destination(name, &metadata).await?;
         let stored = source.object.checksum.as_ref().map(|it| it.algorithm);
         let committed = if algorithm.is_none() || algorithm == stored {

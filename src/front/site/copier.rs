@@ -1,38 +1,43 @@
 //! Runs the passes of a link's copies and restores, one at a time, when they are due.
 //!
 //! A pass is due when the link comes up, when its definition or the site's offer changes, and then
-//! every hour. A changed definition also interrupts a running pass.
+//! every hour. A changed definition also interrupts a running pass. The copy that has waited
+//! longest goes first, also on the next link, so interruptions starve none.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::time::Duration;
-
-use bytes::Bytes;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
 use roundel_base::object::history::Warning;
 use roundel_base::rate::Backoff;
-use roundel_base::site::{CopyProblem, CopyStatus};
+use roundel_base::site::{CopyProblem, CopyStatus, Share};
+use roundel_base::sync::lock;
 use roundel_base::time::{Now, Time};
+use roundel_offsite::KeyFile;
 use roundel_service::wait;
 use roundel_service::{Failure, race};
 
 use super::Sites;
-use super::definition::SiteCopy;
+use super::definition::ring::Form;
+use super::definition::{Definitions, SiteCopy};
 use super::link::SiteLink;
-use crate::machine::copy::{self, Host, Outcome, Plan, Response, Rules};
-use crate::wire::{Comparison, Hello, Request, reason, settings_share};
+use crate::machine::copy::{self, Findings, Host, Outcome, Plan, Response, Restore, Rules};
+use crate::wire::{Hello, Request, reason};
 
 /// The interval between the passes of a copy.
 const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
-/// The shortest pause after a pass, whatever the site does.
+/// A new bucket is often still being filled. Its interval is its age, and at least this.
+const YOUNG_INTERVAL_MIN: Duration = Duration::from_secs(60);
+/// The shortest pause after a pass, whatever the site does, and after the first pass of a copy.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+/// New parts find out what they lack for at most this long before files travel.
+const MEASURING_TIME_MAX: Duration = Duration::from_secs(15);
 /// The pauses after passes that failed.
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(5), PASS_INTERVAL);
-
 /// The pause after the parts of a whole ring could not be updated.
 const PARTS_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
@@ -42,17 +47,30 @@ struct Inputs {
     copy: SiteCopy,
     ring: ClusterId,
     is_offered: bool,
+    /// Of a copy: the source's request for a pass, and its key file.
+    source: Option<(u64, Option<KeyFile>)>,
+    restore: Restore,
 }
 
 impl Inputs {
-    fn new(copy: &SiteCopy, peer: &Hello) -> Self {
-        let share = copy.origin.share();
+    fn new(sites: &Definitions, copy: &SiteCopy, peer: &Hello) -> Self {
+        let (share, is_restore) = (copy.origin.share(), copy.is_restore());
+        let key_file = peer
+            .encryption
+            .key_file
+            .as_ref()
+            .filter(|_| copy.form != Form::Plain);
         Inputs {
             copy: copy.clone(),
             ring: peer.ring,
-            is_offered: match copy.is_restore() {
-                true => peer.copies.iter().any(|(kept, _)| kept == share),
+            is_offered: match is_restore {
+                true => peer.copy(share).is_some(),
                 false => peer.shares.contains(share),
+            },
+            source: (!is_restore).then(|| (peer.requested, key_file.cloned())),
+            restore: match is_restore {
+                true => sites.restore_settings(copy, peer),
+                false => Restore::default(),
             },
         }
     }
@@ -69,13 +87,15 @@ impl Inputs {
                 ring: self.ring,
                 binding: settings.binding,
                 acceptance: settings.acceptance,
+                is_converting: self.copy.form == Form::Converting,
             }),
+            restore: self.restore.clone(),
         }
     }
 }
 
-/// The last pass of a copy on this link.
-struct LastPass {
+/// The last pass of a copy on this board.
+pub(super) struct LastPass {
     inputs: Inputs,
     next: Time,
     failures: u32,
@@ -85,23 +105,14 @@ struct LastPass {
 struct PassHost<'a> {
     sites: &'a Sites<'a>,
     link: &'a SiteLink,
-    copy: u64,
-    buckets: Vec<BucketName>,
+    copy: &'a SiteCopy,
     has_unmeasured_copies: bool,
-    /// The last list was that of a public bucket.
-    is_public: Arc<AtomicBool>,
+    findings: Mutex<Findings>,
 }
 
 impl Host for PassHost<'_> {
     fn request(&self, request: Request) -> Response {
-        if !matches!(request, Request::Compare { .. }) {
-            return self.link.request(request);
-        }
-        let (response, is_public) = (self.link.request(request), self.is_public.clone());
-        let note = move |response: &Bytes| {
-            is_public.store(Comparison::is_public(response), Ordering::Relaxed)
-        };
-        Box::pin(async move { response.await.inspect(note) })
+        self.link.request(request)
     }
 
     fn now(&self) -> Now {
@@ -113,7 +124,17 @@ impl Host for PassHost<'_> {
     }
 
     fn buckets(&self) -> Vec<BucketName> {
-        self.buckets.clone()
+        self.sites.definitions().buckets_with(self.copy)
+    }
+
+    fn is_encrypted(&self, bucket: &BucketName) -> bool {
+        let sites = self.sites.definitions();
+        let mut parts = sites.parts(&self.copy.site, false);
+        parts.any(|part| part.form != Form::Plain && part.bucket() == Some(bucket))
+    }
+
+    fn finish(&self, findings: Findings) {
+        *lock(&self.findings) = findings;
     }
 
     fn has_unmeasured_copies(&self) -> bool {
@@ -121,13 +142,13 @@ impl Host for PassHost<'_> {
     }
 
     fn report(&self, status: &CopyStatus) {
-        (self.sites.tables().statuses).insert(self.copy, status.clone());
+        (self.sites.tables().statuses).insert(self.copy.id, status.clone());
     }
 }
 
 impl Drop for PassHost<'_> {
     fn drop(&mut self) {
-        if let Some(status) = self.sites.tables().statuses.get_mut(&self.copy) {
+        if let Some(status) = self.sites.tables().statuses.get_mut(&self.copy.id) {
             status.running = false;
         }
         self.link.news.send_replace(());
@@ -138,33 +159,16 @@ impl Sites<'_> {
     /// Runs passes for as long as the link exists.
     pub async fn copy_from_site(&self, link: &SiteLink) {
         let (mut program, mut news) = (self.service.env().program.clone(), link.news.subscribe());
-        let mut passes: BTreeMap<u64, LastPass> = BTreeMap::new();
+        let mut seen = BTreeSet::new();
         loop {
             let pause_max = Box::pin(self.follow_source(link)).await;
-            let (all, now) = (self.pass_inputs(link), self.service.now().time);
-            passes.retain(|_, last| all.contains(&last.inputs));
-            let due = |inputs: &Inputs| {
-                passes
-                    .get(&inputs.copy.id)
-                    .map_or(Time::ZERO, |last| last.next)
-            };
-            let unmeasured = all
-                .iter()
-                .filter(|it| it.copy.is_part && !passes.contains_key(&it.copy.id));
-            let has_unmeasured = unmeasured.count() > 1;
-            let next = all
-                .into_iter()
-                .map(|inputs| (due(&inputs), inputs))
-                .min_by_key(|(due_at, _)| *due_at);
-            let inputs = match next {
-                Some((at, inputs)) if at <= now => inputs,
+            let now = self.service.now().time;
+            let (inputs, has_unmeasured) = match self.next_pass(link, &mut seen) {
+                Some((at, inputs, has_unmeasured)) if at <= now => (inputs, has_unmeasured),
                 next => {
-                    let pause = next.map_or(pause_max, |(at, _)| at.since(now).min(pause_max));
-                    race(
-                        race(program.changed(), wait(&mut news)),
-                        self.service.sleep(pause),
-                    )
-                    .await;
+                    let pause = next.map_or(pause_max, |(at, ..)| at.since(now).min(pause_max));
+                    let changed = race(program.changed(), wait(&mut news));
+                    race(changed, self.service.sleep(pause)).await;
                     continue;
                 }
             };
@@ -173,28 +177,61 @@ impl Sites<'_> {
                     race(program.changed(), wait(&mut news)).await;
                 }
             };
-            let outcome = race(
-                Box::pin(self.run_pass(link, &inputs, has_unmeasured)),
-                is_outdated,
-            )
-            .await;
-            let failures = passes.get(&inputs.copy.id).map_or(0, |last| last.failures);
-            let (pause, failures) = match outcome {
-                Some(Outcome::Whole | Outcome::Blocked) => (PASS_INTERVAL, 0),
-                Some(Outcome::Failed) => (RETRY_PAUSES.after(failures), failures + 1),
-                Some(Outcome::More) | None => (Duration::ZERO, 0),
-            };
-            let next = self.service.now().time + pause;
-            passes.insert(
-                inputs.copy.id,
-                LastPass {
-                    inputs,
-                    next,
-                    failures,
-                },
-            );
-            self.service.sleep(PAUSE_MIN).await;
+            let pass = Box::pin(self.run_pass(link, &inputs, has_unmeasured));
+            let outcome = race(pass, is_outdated).await;
+            let is_first = self.schedule(inputs, outcome);
+            self.service
+                .sleep(if is_first { FIRST_PAUSE } else { PAUSE_MIN })
+                .await;
         }
+    }
+
+    /// Returns the next pass, the time at which it is due, and whether it only measures. `seen` has
+    /// the copies that this link knows.
+    fn next_pass(&self, link: &SiteLink, seen: &mut BTreeSet<u64>) -> Option<(Time, Inputs, bool)> {
+        let (all, now) = (self.pass_inputs(link), self.service.now().time);
+        let (tables, mut unmeasured) = (&mut *self.tables(), 0);
+        let ordered = all.into_iter().map(|inputs| {
+            let (id, status) = (inputs.copy.id, tables.statuses.get(&inputs.copy.id));
+            let is_whole = status.is_some_and(|it| it.whole_at.is_some() && it.lacking == 0);
+            let is_new_link = seen.insert(id);
+            let Some(last) = tables.passes.get_mut(&id) else {
+                unmeasured += usize::from(inputs.copy.is_part && !is_whole);
+                return ((Time::ZERO, is_whole), inputs);
+            };
+            if is_new_link || last.inputs != inputs {
+                (last.next, last.failures) = (last.next.min(now), 0);
+            }
+            ((last.next, is_whole), inputs)
+        });
+        let ((at, _), inputs) = ordered.min_by_key(|(order, _)| *order)?;
+        let began = &mut tables.pairing(link.pairing, now).measuring;
+        *began = (unmeasured > 1).then(|| began.unwrap_or(now));
+        let measures = began.is_some_and(|began| now.since(began) < MEASURING_TIME_MAX);
+        let is_part = inputs.copy.is_part;
+        Some((at, inputs, measures && is_part))
+    }
+
+    /// Sets the time of the pass after this one. Returns whether it was the copy's first.
+    fn schedule(&self, inputs: Inputs, outcome: Option<Outcome>) -> bool {
+        let (now, copy, passes) = (self.service.now(), &inputs.copy, &mut self.tables().passes);
+        let age = Duration::from_millis(now.wall.0.saturating_sub(copy.time_ms));
+        let failures = passes.get(&copy.id).map_or(0, |last| last.failures);
+        let (pause, failures) = match outcome {
+            Some(Outcome::Whole) if copy.is_part => {
+                (age.clamp(YOUNG_INTERVAL_MIN, PASS_INTERVAL), 0)
+            }
+            Some(Outcome::Whole | Outcome::Blocked) => (PASS_INTERVAL, 0),
+            Some(Outcome::Failed) => (RETRY_PAUSES.after(failures), failures + 1),
+            Some(Outcome::More) | None => (Duration::ZERO, 0),
+        };
+        let (id, next) = (copy.id, now.time + pause);
+        let last = LastPass {
+            inputs,
+            next,
+            failures,
+        };
+        passes.insert(id, last).is_none()
     }
 
     fn pass_inputs(&self, link: &SiteLink) -> Vec<Inputs> {
@@ -202,24 +239,25 @@ impl Sites<'_> {
         let (Some(site), Some(peer)) = (sites.by_pairing(link.pairing), link.peer()) else {
             return Vec::new();
         };
-        let is_last = |copy: &SiteCopy| *copy.origin.share() == settings_share();
+        let is_last = |copy: &SiteCopy| *copy.origin.share() == Share::Settings;
         let has_work = sites
             .parts(&site.name, true)
             .any(|it| !it.done && !is_last(it));
-        let (list, offers_ring) = (
-            sites.kept_rings.get(&site.name).map(|it| &it.list),
-            peer.offers_ring(),
-        );
+        let list = sites.kept_rings.get(&site.name).map(|it| &it.list);
+        let is_followed = peer.is_ready() && list.is_some_and(|it| it.ring == Some(peer.ring));
+        let is_locked = sites.is_locked(&site.name, &peer);
         let may_run = |copy: &&SiteCopy| match (copy.is_part, copy.is_restore()) {
+            (_, true) if is_locked => false,
             (false, _) => true,
             (true, true) => !(is_last(copy) && has_work),
-            (true, false) => offers_ring && list.is_some_and(|it| it.ring == Some(peer.ring)),
+            (true, false) => is_followed && (copy.form == Form::Plain || peer.can_encrypt()),
         };
-        let copies = sites
-            .copies_of(&site.name)
-            .filter(|copy| !copy.done)
-            .filter(may_run);
-        copies.map(|copy| Inputs::new(copy, &peer)).collect()
+        let copies = sites.copies_of(&site.name).filter(|copy| !copy.done);
+        Vec::from_iter(
+            copies
+                .filter(may_run)
+                .map(|copy| Inputs::new(&sites, copy, &peer)),
+        )
     }
 
     /// Updates the parts of the site's ring, if this one keeps it. Returns the longest pause until
@@ -231,10 +269,7 @@ impl Sites<'_> {
         let Err(failure) = self.update_parts(&site, &peer).await else {
             return PASS_INTERVAL;
         };
-        if let Some(first) = self
-            .definitions()
-            .copy(&site.name, &settings_share(), false)
-        {
+        if let Some(first) = self.definitions().copy(&site.name, &Share::Settings, false) {
             self.report_failure(first, &failure);
         }
         PARTS_RETRY_PAUSE
@@ -247,8 +282,15 @@ impl Sites<'_> {
 
     async fn run_pass(&self, link: &SiteLink, inputs: &Inputs, has_unmeasured: bool) -> Outcome {
         let copy = &inputs.copy;
-        let prepared = match (copy.is_part && copy.is_restore(), copy.bucket()) {
-            (true, Some(bucket)) => {
+        let host = PassHost {
+            sites: self,
+            link,
+            copy,
+            has_unmeasured_copies: has_unmeasured,
+            findings: Mutex::default(),
+        };
+        let prepared = match (copy.is_part && copy.is_restore(), &copy.target) {
+            (true, Share::Bucket(bucket)) => {
                 let created = self
                     .service
                     .objects()
@@ -256,20 +298,16 @@ impl Sites<'_> {
                     .await;
                 created.map(|_| None).map_err(Failure::from)
             }
-            (true, None) if *copy.origin.share() == settings_share() => {
+            (true, Share::Settings) => {
                 self.tables().statuses.remove(&copy.id);
-                self.finish_restore(link, copy)
-                    .await
-                    .map(|()| Some(Outcome::Whole))
+                let finished = self.finish_restore((&host, &inputs.restore), copy).await;
+                finished.map(|()| Some(Outcome::Whole))
             }
             _ => Ok(None),
         };
         match prepared {
             Ok(Some(outcome)) => outcome,
-            Ok(None) => {
-                self.copy_objects(link, inputs, has_unmeasured && copy.is_part)
-                    .await
-            }
+            Ok(None) => self.copy_objects(&host, inputs).await,
             Err(failure) => {
                 self.report_failure(copy, &failure);
                 Outcome::Failed
@@ -277,51 +315,30 @@ impl Sites<'_> {
         }
     }
 
-    async fn copy_objects(
-        &self,
-        link: &SiteLink,
-        inputs: &Inputs,
-        has_unmeasured_copies: bool,
-    ) -> Outcome {
-        let (copy, id) = (&inputs.copy, inputs.copy.id);
-        let (status, mut memory) = {
-            let tables = self.tables();
-            let memory = tables.memories.get(&id).copied().unwrap_or_default();
-            (
-                tables.statuses.get(&id).cloned().unwrap_or_default(),
-                memory,
-            )
-        };
-        let host = PassHost {
-            sites: self,
-            link,
-            copy: id,
-            buckets: self.definitions().buckets_with(copy),
-            has_unmeasured_copies,
-            is_public: Arc::default(),
-        };
-        let outcome = copy::run(
-            &self.service.objects(),
-            &host,
-            &inputs.plan(),
-            status,
-            &mut memory,
-        )
-        .await;
+    async fn copy_objects(&self, host: &PassHost<'_>, inputs: &Inputs) -> Outcome {
+        let (id, objects) = (inputs.copy.id, self.service.objects());
+        let status = self.tables().statuses.get(&id).cloned().unwrap_or_default();
+        let mut memory = self.tables().memories.get(&id).copied().unwrap_or_default();
+        let outcome = copy::run(&objects, host, &inputs.plan(), status, &mut memory).await;
         self.tables().memories.insert(id, memory);
         if outcome != Outcome::Whole {
             return outcome;
         }
-        let is_public = host.is_public.load(Ordering::Relaxed);
-        let stored = self.record_whole(copy, is_public).await;
+        let findings = lock(&host.findings).clone();
+        let stored = self.record_whole(&inputs.copy, findings).await;
         stored.map_or(Outcome::Failed, |()| Outcome::Whole)
     }
 
-    /// Stores whether a complete copy's source is public, or ends a restore.
-    async fn record_whole(&self, copy: &SiteCopy, public: bool) -> Result<(), Failure> {
+    /// Stores what a complete pass has found out about a copy, or ends a restore.
+    async fn record_whole(&self, copy: &SiteCopy, findings: Findings) -> Result<(), Failure> {
         let context = &Caller::Site(Scope::Read).into();
         let mut new = SiteCopy {
-            public,
+            public: findings.is_public,
+            form: if copy.form == Form::Plain {
+                Form::Plain
+            } else {
+                Form::Encrypted
+            },
             ..copy.clone()
         };
         if copy.is_restore() {
@@ -330,20 +347,24 @@ impl Sites<'_> {
                 .statuses
                 .get(&copy.id)
                 .map_or(0, |status| status.objects);
-            (new.done, new.missing) = (true, copy.missing.saturating_sub(files));
-            let (prefix, _) = copy.origin.part();
+            let missing = findings
+                .missing
+                .unwrap_or(copy.missing.saturating_sub(files));
+            // The row of a single restore has only this number.
+            let unknown = u64::from(findings.is_lacking && !copy.is_part);
+            (new.done, new.missing) = (true, missing.max(unknown));
             // The owner has never published a bucket of another name.
             if let Some(bucket) = copy.bucket()
-                && public
+                && new.public
                 && copy.target == *copy.origin.share()
-                && prefix.is_empty()
+                && copy.origin.prefix().is_empty()
             {
                 self.service.mark_bucket(bucket, true, context).await?;
             }
         }
         match new == *copy {
             true => Ok(()),
-            false if copy.is_part => self.store_part(&new, context).await,
+            false if copy.is_part => self.store_part(&new, &findings, context).await,
             false => self.store_copy(&new, context).await,
         }
     }

@@ -14,11 +14,12 @@ use roundel_service::program::flag;
 use roundel_wire::jsonrpc::Code;
 
 use super::Sites;
+use super::definition::ring::Form;
 use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
 use super::method::{is_everything, share};
 use crate::machine::collection::{Collection, bounds};
 use crate::machine::copy::{CopyState, set_normal};
-use crate::wire::{Hello, Origin, SETTINGS, STRONG_KEYS, is_reserved};
+use crate::wire::{Hello, Origin, When};
 
 /// The days for which old objects stay, unless the owner sets them.
 pub(super) const KEEP_DAYS_DEFAULT: u32 = 30;
@@ -174,6 +175,15 @@ impl Sites<'_> {
                 &hello.shares,
             ));
         }
+        let is_readable = |source: Hello| {
+            !source.can_encrypt() || source.encryption.readable_shares.contains(&share)
+        };
+        if !self.current_hello(site).is_none_or(is_readable) {
+            return Err(Failure::params(format!(
+                "site {name} offers {share} only encrypted, as a part of its whole ring; keep that \
+                 with `roundel site keep {name} --max SIZE`"
+            )));
+        }
         let bucket = bucket.or_else(|| BucketName::new(&bucket_stem(&site.name, &share)).ok());
         let reason = "the name of the copy's bucket would be too long; choose one of up to 59 \
                       characters with --bucket";
@@ -213,6 +223,7 @@ impl Sites<'_> {
             public: false,
             missing: 0,
             is_part: false,
+            form: Form::Plain,
         })
     }
 
@@ -255,7 +266,7 @@ impl Sites<'_> {
 
     pub(super) async fn is_empty(&self, share: &Share, prefix: &str) -> Result<bool, Failure> {
         let (objects, [after, until]) = (&self.service.objects(), bounds(prefix));
-        let (heads, _) = Collection { objects, share }
+        let (heads, _) = Collection::new(objects, share)
             .heads(after.as_deref(), until.as_deref())
             .await?;
         Ok(heads.is_empty())
@@ -307,11 +318,13 @@ impl Sites<'_> {
     ) -> Result<Value, Failure> {
         if is_everything(args, "share") {
             return self
-                .restore_ring(&self.site_named(args, "site")?, args, context)
+                .restore_ring((&self.site_named(args, "site")?, false), args, context)
                 .await;
         }
         let ((site, share), is_old) = (self.site_and_share(args)?, flag(args, "old")?);
-        if flag(args, "stop")? {
+        if self.wants_scripts_too(&site, &share, args).await? {
+            return self.restore_ring((&site, true), args, context).await;
+        } else if flag(args, "stop")? {
             return self.stop_copy(&site, &share, true, context).await;
         }
         let target = match (args.bucket("to")?, &share) {
@@ -332,7 +345,7 @@ impl Sites<'_> {
             }
             // Another time for the same target replaces the restore, if that is still empty.
             Some(restore)
-                if restore.target != target || restore.origin.part().0 != origin.part().0 =>
+                if restore.target != target || restore.origin.prefix() != origin.prefix() =>
             {
                 let reason = "this copy is being restored; wait for that, or end it with `roundel \
                               site restore SITE SHARE --stop`";
@@ -340,13 +353,12 @@ impl Sites<'_> {
             }
             _ => self.refresh().await,
         }
-        let files = self.files_of_copy(&site, &share)?;
+        let files = self.files_of_copy(&site, &origin)?;
         if let Share::Bucket(bucket) = &target {
             let writable = self.service.check_writable(bucket);
             writable.map_err(|error| Failure::params(error.to_string()))?;
         }
-        let (key_prefix, _) = origin.part();
-        if !self.is_empty(&target, key_prefix).await? {
+        if !self.is_empty(&target, origin.prefix()).await? {
             return Err(Failure::params(format!(
                 "{target} is not empty, and a restore replaces nothing; restore into a new bucket \
                  with --to, since the copy may lack the newest changes"
@@ -369,6 +381,32 @@ impl Sites<'_> {
         Ok(describe(&restore))
     }
 
+    /// Returns whether a restore is one of all keys from the copy of a whole ring.
+    async fn wants_scripts_too(
+        &self,
+        site: &Site,
+        share: &Share,
+        args: &Args<'_>,
+    ) -> Result<bool, Failure> {
+        let is_narrow =
+            args.bucket("to")?.is_some() || flag(args, "old")? || !args.prefix()?.is_empty();
+        if *share != Share::Keys(String::new()) || is_narrow {
+            return Ok(false);
+        }
+        let sites = self.definitions();
+        let single = sites.copy(&site.name, share, true).filter(|it| !it.is_part);
+        if flag(args, "stop")? {
+            return Ok(single.is_none()
+                && sites
+                    .ring_restores
+                    .get(&site.name)
+                    .is_some_and(|it| it.only_keys));
+        }
+        self.refresh().await;
+        Ok(single.is_none_or(|it| it.done)
+            && self.last_hello(site).is_some_and(|it| it.keeps_ring()))
+    }
+
     /// Returns the objects that the parameters `old`, `prefix` and `as_of` select.
     async fn origin_of_restore(&self, share: &Share, args: &Args<'_>) -> Result<Origin, Failure> {
         let (share, prefix) = (share.clone(), args.prefix()?);
@@ -386,11 +424,14 @@ impl Sites<'_> {
                 "this time is in the future; choose an earlier one".to_owned()
             }
             _ => {
-                let mark = flag(args, "partial")?.then_some(Origin::PARTIAL);
                 return Ok(Origin::Part {
                     share,
-                    prefix: mark.into_iter().chain(prefix.chars()).collect(),
-                    time_ms,
+                    prefix: prefix.to_string(),
+                    when: match time_ms {
+                        Some(time_ms) if flag(args, "partial")? => When::Partial(time_ms),
+                        Some(time_ms) => When::Complete(time_ms),
+                        None => When::Latest,
+                    },
                 });
             }
         };
@@ -398,10 +439,17 @@ impl Sites<'_> {
     }
 
     /// Returns the number of files that a site's copy should have; 0 while there is no link.
-    fn files_of_copy(&self, site: &Site, share: &Share) -> Result<u64, Failure> {
-        let Some(Hello { copies, .. }) = self.current_hello(site) else {
+    fn files_of_copy(&self, site: &Site, origin: &Origin) -> Result<u64, Failure> {
+        let (Some(keeper), share) = (self.current_hello(site), origin.share()) else {
             return Ok(0);
         };
+        self.check_unlocked(site, &keeper)?;
+        if matches!(origin, Origin::Old(_)) && keeper.keeps_encrypted(share) {
+            let reason = "an encrypted copy has its old files in its earlier states; choose one \
+                          with --as-of in place of --old";
+            return Err(Failure::params(reason));
+        }
+        let copies = keeper.copies;
         let Some((_, status)) = copies.iter().find(|(kept, _)| *kept == *share) else {
             let kept = Vec::from_iter(copies.into_iter().map(|(share, _)| share));
             return Err(not_offered(
@@ -441,7 +489,7 @@ fn describe(copy: &SiteCopy) -> Value {
 fn not_offered(problem: &str, offered: &[Share]) -> Failure {
     let names: Vec<String> = offered
         .iter()
-        .filter(|share| !is_reserved(share))
+        .filter(|share| !share.is_reserved())
         .map(|share| format!("{:?}", share.to_string()))
         .collect();
     let next = match names.is_empty() {
@@ -455,8 +503,8 @@ fn not_offered(problem: &str, offered: &[Share]) -> Failure {
 pub(super) fn bucket_stem(site: &SiteName, share: &Share) -> String {
     let name = match share {
         Share::Bucket(bucket) => bucket.to_string(),
-        Share::Keys(prefix) if prefix == SETTINGS => "settings".to_owned(),
-        Share::Keys(prefix) if prefix == STRONG_KEYS => "strong-keys".to_owned(),
+        Share::Settings => "settings".to_owned(),
+        Share::StrongKeys => "strong-keys".to_owned(),
         Share::Keys(prefix) => {
             let words = prefix.split(|character: char| !character.is_ascii_alphanumeric());
             let words = ["keys"]

@@ -48,6 +48,18 @@ impl SiteLinks for Sites<'_> {
         Sites::off_site(self, bucket)
     }
 
+    fn follow_left_out<'a>(
+        &'a self,
+        from: &'a BucketName,
+        to: &'a BucketName,
+    ) -> BoxFuture<'a, Result<bool, Failure>> {
+        Box::pin(Sites::follow_left_out(self, from, to))
+    }
+
+    fn note_login(&self) -> BoxFuture<'_, ()> {
+        Box::pin(Sites::note_login(self))
+    }
+
     fn rings(&self) -> Vec<String> {
         let pairings = &self.tables().pairings;
         let hellos = pairings.values().filter_map(|it| it.hello.as_ref());

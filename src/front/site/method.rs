@@ -5,10 +5,12 @@ use serde_json::{Value, json};
 use roundel_base::access::Scope;
 use roundel_base::object::BucketName;
 use roundel_base::program::{Definition, Kind, Slot};
+use roundel_base::rng::RngExt;
 use roundel_base::site::{
     ADDRESSES_MAX, NameError, RATE_KIB_DEFAULT, RATE_KIB_MAX, RATE_KIB_MIN, SHARES_MAX, Share,
     SiteName, TEXT_BYTES_MAX,
 };
+use roundel_offsite::Cipher;
 use roundel_script::BoxFuture;
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
@@ -19,7 +21,8 @@ use roundel_wire::jsonrpc::Code;
 
 use super::Sites;
 use super::definition::{Route, Site};
-use crate::wire::{Address, BUCKETS_MAX, is_reserved};
+use crate::machine::encrypted;
+use crate::wire::{Address, BUCKETS_MAX};
 
 /// Stands for the whole ring where a method takes a share.
 pub(super) const EVERYTHING: &str = "*";
@@ -34,7 +37,7 @@ impl Sites<'_> {
     ) -> BoxFuture<'a, Outcome> {
         Box::pin(self.service.without_permit(async move {
             let _editing = match op {
-                SiteMethod::GetSites => None,
+                SiteMethod::GetSites | SiteMethod::GetCopyKey => None,
                 _ => Some(self.state.editing.lock().await),
             };
             let result = match op {
@@ -45,6 +48,8 @@ impl Sites<'_> {
                 SiteMethod::RemoveSite => self.remove_site(args, context).await,
                 SiteMethod::SetCopy => self.set_copy(args, context).await,
                 SiteMethod::RestoreCopy => self.restore_copy(args, context).await,
+                SiteMethod::GetCopyKey => self.get_copy_key(args),
+                SiteMethod::UnlockCopy => self.unlock_copy(args, context).await,
             };
             to_json(&result?)
         }))
@@ -53,7 +58,8 @@ impl Sites<'_> {
     async fn get_sites(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
         if flag(args, "local")? {
             self.service.authorize(context.caller, Scope::Write)?;
-            return to_json(&self.board_report());
+            let is_admin = self.service.granted_scope(context.caller) >= Scope::Admin;
+            return to_json(&self.board_report(is_admin));
         }
         // Private buckets, and so the names of shares, need the scope write.
         let is_restricted = self.service.granted_scope(context.caller) < Scope::Write;
@@ -78,7 +84,10 @@ impl Sites<'_> {
                 word => Some(Scope::from_word(word).ok_or_else(|| Failure::params(reason))?),
             };
         }
-        self.set_sharing(&mut site, args).await?;
+        let offer = self.set_sharing(&mut site, args).await?;
+        if flag(args, "copy_now")? {
+            site.requested = self.service.rng().random();
+        }
         self.set_shares(&mut site, args).await?;
         if args
             .number("rate_kib", 0_u32, 0)
@@ -107,9 +116,13 @@ impl Sites<'_> {
         }
         site.set_map_port(args)?;
         check_settings(&site)?;
-        self.service
-            .define(vec![self.site_change(&site, context)?], context)
-            .await?;
+        // A site that is shared without an offer would count as shared by 0.2.0.
+        let offer = offer.map(|it| self.offer_change(it, context)).transpose()?;
+        let changes = offer
+            .flatten()
+            .into_iter()
+            .chain([self.site_change(&site, context)?]);
+        self.service.define(changes.collect(), context).await?;
         Ok(json!({"name": site.name}))
     }
 
@@ -161,7 +174,26 @@ impl Sites<'_> {
             .map(|copy| copy.slot())
             .chain(sites.ring_slots(&site.name));
         let changes = slots.into_iter().chain(copies).map(|slot| (slot, None));
-        self.service.define(changes.collect(), context).await?;
+        let mut changes = Vec::from_iter(changes);
+        if site.sharing.is_some() {
+            let mut offer = self.offer_or_new(&site.name);
+            (offer.left_out, offer.readable) = (sites.left_out(&site).to_vec(), Vec::new());
+            changes.extend(self.offer_change(offer, context)?);
+        }
+        self.service.define(changes, context).await?;
+        if let Some(offer) = sites
+            .offers
+            .get(&site.name)
+            .filter(|_| context.dry.is_none())
+        {
+            let (objects, cipher) = (self.service.objects(), Cipher::new(&offer.key));
+            let shares =
+                Vec::from_iter(self.tables().inventory.shares.iter().map(|it| it.0.clone()));
+            for share in shares.iter().chain([&Share::Settings]) {
+                // After a failure, a later copy to a site of this name uses or removes it.
+                let _ = encrypted::discard(&objects, &cipher, &site.name, share).await;
+            }
+        }
         for copy in sites.copies_of(&site.name) {
             self.release_copy(copy, context).await;
         }
@@ -233,7 +265,7 @@ pub(super) fn is_everything(args: &Args<'_>, parameter: &str) -> bool {
 pub(super) fn share(args: &Args<'_>, parameter: &str) -> Result<Option<Share>, Failure> {
     let share = args.text_of(parameter)?.map(|text| {
         let share = Share::parse(&text)?;
-        (!is_reserved(&share))
+        (!share.is_reserved())
             .then_some(share)
             .ok_or(NameError::Share)
     });

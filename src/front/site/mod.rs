@@ -14,6 +14,7 @@
 //! | `link` | a link as its tasks share it |
 //! | `session` | opens and closes links, keeps their hellos current, and passes shouts on |
 //! | `request` | calls at a site, and the requests of a site |
+//! | `answer` | the requests of a site's copies and restores |
 //! | `copier` | runs the passes of a link's copies when they are due |
 //! | `ring` | the copy of a whole ring, as a list of such copies |
 //! | `rate` | the limit on a link's rate, and the time that a copy has left |
@@ -23,6 +24,7 @@
 //! | `report` | the result of `get_sites`, and the problems for `status` |
 //! | `interface` | what the core and the council may use |
 
+mod answer;
 mod copier;
 mod copy;
 mod definition;
@@ -54,6 +56,7 @@ use roundel_service::method::{Args, Method, Outcome, Run};
 
 pub use definition::Site;
 pub use link::SiteLink;
+pub use migrate::Protocol;
 pub use state::{Destination, Dialer, SiteFrontEnd};
 
 impl FrontEnd for SiteFrontEnd {

@@ -6,10 +6,10 @@ use roundel_base::health::{Action, Alert, AlertKind, Subject, Wording, sentences
 use roundel_base::site::{CopyProblem, KEYS_MAX, OBJECTS_MAX, Share, SiteName};
 use roundel_base::text::counted;
 use roundel_base::time::WallTime;
+use roundel_offsite::Name;
 
 use super::definition::SiteCopy;
 use crate::machine::copy::HOLD_DAYS;
-use crate::wire::is_reserved;
 
 const SEE_SITES: &str = "Open Sites on the web page to see why.";
 
@@ -23,6 +23,14 @@ pub enum SiteProblem {
     },
     /// The site has noticed a large change of this share, after this time.
     Changed(Share, u64),
+    /// Neither a sheet nor the owner's password would open the encrypted copy.
+    NoKey,
+    /// The site can read the copy of this ring. Encryption waits for its update, or for the owner.
+    Readable {
+        waits_for_keeper: bool,
+    },
+    /// Some parts of this ring are not copied until the site can store them encrypted.
+    Waiting,
     /// A copy has an obstacle, or has not been complete for days.
     Copy {
         copy: CopyName,
@@ -52,7 +60,7 @@ impl CopyName {
         match self {
             CopyName::Kept(id) => (id.clone(), format!("A copy of site {site}'s data")),
             CopyName::Restore(id) => (id.clone(), format!("A restore from site {site}")),
-            CopyName::Remote(share) if is_reserved(share) => (
+            CopyName::Remote(share) if share.is_reserved() => (
                 "ring".to_owned(),
                 format!("The copy of this ring at site {site}"),
             ),
@@ -104,6 +112,39 @@ impl SiteProblem {
                     if *is_inbound { " from" } else { " to" },
                     wording,
                 )
+            }
+            SiteProblem::NoKey => {
+                let wording = Wording::new(
+                    format!("After a fire, you could not open the copy at site {site}"),
+                    "Print its recovery sheet under Sites on the web page, and keep it away \
+                     from home.",
+                    format!("`roundel site sheet {site}` shows the sheet too."),
+                );
+                alert("site_copy_key", " key", wording)
+            }
+            SiteProblem::Readable { waits_for_keeper } => {
+                let advice = match waits_for_keeper {
+                    true => format!("Ask the owner of site {site} to update the boards there."),
+                    false => {
+                        "Print the recovery sheet under Sites on the web page, or log in again."
+                            .to_owned()
+                    }
+                };
+                let headline = format!("Site {site} can read its copy of this ring");
+                let details = "The copy is then encrypted by itself.";
+                alert(
+                    "site_copy_readable",
+                    " readable",
+                    Wording::new(headline, advice, details),
+                )
+            }
+            SiteProblem::Waiting => {
+                let wording = Wording::new(
+                    format!("Some of this ring is not copied to site {site}"),
+                    format!("Ask the owner of site {site} to update the boards there."),
+                    "Its release cannot keep an encrypted copy, so new buckets wait.",
+                );
+                alert("site_copy_waiting", " waiting", wording)
             }
             SiteProblem::Changed(share, time_ms) => alert(
                 "site_copy_changed",
@@ -364,6 +405,10 @@ fn common_problem(problem: &CopyProblem, is_detailed: bool) -> String {
             "The share has more than {OBJECTS_MAX} files or {KEYS_MAX} keys. Split it into \
              several shares."
         ),
+        CopyProblem::Object(key) if Name::parse(key).is_some() => {
+            "An encrypted file cannot be read at its source. See the problems of that ring."
+                .to_owned()
+        }
         CopyProblem::Object(key) if is_detailed => {
             format!("{key:?} cannot be read, or arrives damaged. Write it again at its source.")
         }
@@ -379,6 +424,7 @@ fn large_file(problem: &CopyProblem, is_detailed: bool) -> Option<String> {
         return None;
     };
     Some(match is_detailed {
+        _ if Name::parse(key).is_some() => "A file is too large for the room that is left.".into(),
         true => format!("{key:?} is too large for the room that is left."),
         false => "A file is too large; `roundel site list` names it.".to_owned(),
     })

@@ -18,7 +18,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Progress {
     /// The totals, and since when they are the same in spite of work.
-    unchanged: Option<(Vec<[u64; 3]>, Time)>,
+    unchanged: Option<(Vec<[u64; 4]>, Time)>,
     /// The lacking bytes at recent times, since they last grew.
     samples: VecDeque<(Time, u64)>,
 }
@@ -26,9 +26,14 @@ pub(super) struct Progress {
 impl Progress {
     /// Records the statuses while the link is up.
     pub(super) fn observe(&mut self, statuses: &[&CopyStatus], now: Time) {
-        let totals = statuses
-            .iter()
-            .map(|status| [status.objects, status.bytes, status.whole_at.unwrap_or(0)]);
+        let totals = statuses.iter().map(|status| {
+            [
+                status.objects,
+                status.bytes,
+                status.lacking_bytes,
+                status.whole_at.unwrap_or(0),
+            ]
+        });
         let totals = Vec::from_iter(totals);
         let has_work = statuses.iter().any(|status| match &status.problem {
             Some(problem) => CopyProblem::is_passing(problem),

@@ -12,6 +12,7 @@ use roundel_base::site::{
 };
 use roundel_base::text::counted;
 use roundel_base::time::Now;
+use roundel_offsite::KeyFile;
 use roundel_service::health::Report;
 
 use super::Sites;
@@ -21,7 +22,6 @@ use super::problem::{
     CopyName, SiteProblem, missing_files, own_problem, remote_problem, remote_ring_problem,
 };
 use super::state::{Pairing, Tables};
-use crate::wire::is_reserved;
 
 /// A site without a link for this long is a problem.
 const UNLINKED_TIME_MAX: Duration = Duration::from_secs(30);
@@ -38,6 +38,8 @@ pub(super) struct SiteView<'a> {
     pub(super) sites: &'a Definitions,
     pub(super) pairing: &'a Pairing,
     pub(super) tables: &'a Tables,
+    /// What this ring sends about the key of its copy.
+    pub(super) key_file: Option<KeyFile>,
     now: Now,
     port: u16,
 }
@@ -53,6 +55,7 @@ impl Sites<'_> {
                 sites: &sites,
                 pairing: &tables.pairings[&site.pairing],
                 tables: &tables,
+                key_file: self.key_file(site),
                 now,
                 port,
             })
@@ -119,7 +122,7 @@ impl SiteView<'_> {
             Route::Dialled { .. } => (false, None),
         };
         let copies = self.sites.copies_of(&site.name);
-        let copies = copies.filter(|copy| !is_reserved(copy.origin.share()));
+        let copies = copies.filter(|copy| !copy.origin.share().is_reserved());
         let copies = copies.map(|copy| self.copy_row(copy));
         let describe = if self.is_kept_whole() {
             remote_ring_problem
@@ -128,7 +131,7 @@ impl SiteView<'_> {
         };
         let remote = self
             .remote_copies()
-            .filter(|(share, _)| !is_reserved(share));
+            .filter(|(share, _)| !share.is_reserved());
         let remote = remote.map(|(share, status)| {
             let problem = status
                 .problem
@@ -154,7 +157,7 @@ impl SiteView<'_> {
             "map_port": site.map_port,
             "carry": site.carry,
             "shares": site.shares,
-            "offered": Vec::from_iter(offered.filter(|share| !is_reserved(share))),
+            "offered": Vec::from_iter(offered.filter(|share| !share.is_reserved())),
             "copies": copies.collect::<Value>(),
             "remote_copies": remote.collect::<Value>(),
             "problem": self.link_problem(),
@@ -174,7 +177,7 @@ impl SiteView<'_> {
         let problem = problem.or((missing > 0 && copy.is_part).then(|| missing_files(missing)));
         let problem = problem.or((missing > 0).then(|| format!(
             "{} did not come back: the copy was incomplete, or lost them meanwhile. Those that it \
-             lost are among its old files (`roundel site restore --old`).",
+             lost are among its old files (`roundel site restore --old`, or --as-of).",
             counted(missing, "file"))));
         let mut row = self.status_row(copy.origin.share(), &status, problem, true);
         let more = json!({"bucket": copy.bucket().map(ToString::to_string),

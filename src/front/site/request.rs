@@ -5,12 +5,9 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Reply};
-use roundel_base::pair::{MandateCause, PairState};
-use roundel_base::site::{CALL_TIME_MAX, Share, SiteName};
+use roundel_base::site::{CALL_TIME_MAX, SiteName};
 use roundel_service::context::CallContext;
 use roundel_service::method::Outcome;
 use roundel_service::quota::{Class, Source};
@@ -20,8 +17,7 @@ use roundel_wire::jsonrpc::{Code, Dest, Json, Message, Request as RpcRequest, Re
 use super::Sites;
 use super::definition::Site;
 use super::link::SiteLink;
-use crate::machine::collection::{Collection, respond_with};
-use crate::wire::{Comparison, Origin, Refusal, Request, reason, settings_share};
+use crate::wire::{Refusal, Request, reason};
 
 /// The rate does not limit the work for smaller responses. Each is therefore delayed by the time
 /// that it took, so a site never keeps the ring busy for more than half of the time.
@@ -179,7 +175,13 @@ impl Sites<'_> {
             (Some(site), Request::Compare { origin, .. } | Request::Read { origin, .. }) => {
                 let began = self.service.now().time;
                 let response = self.answer_bulk((&site, &link), origin, &request).await;
-                if !(response.as_ref()).is_ok_and(|response| response.len() >= PACED_BYTES_MIN) {
+                // The steps of an inventory read new files, as the reads that follow do.
+                let is_paced = match &response {
+                    Ok((response, is_new)) => *is_new || response.len() >= PACED_BYTES_MIN,
+                    Err(refusal) => matches!(refusal, Refusal::Preparing { .. }),
+                };
+                let response = response.map(|(response, _)| response);
+                if !is_paced {
                     self.service
                         .sleep(self.service.now().time.since(began))
                         .await;
@@ -188,93 +190,6 @@ impl Sites<'_> {
             }
         };
         link.update(|machine| machine.respond(number, response));
-    }
-
-    async fn answer_bulk(
-        &self,
-        (site, link): (&Site, &SiteLink),
-        origin: &Origin,
-        request: &Request,
-    ) -> Result<Bytes, Refusal> {
-        let sites = self.definitions();
-        let keeps_ring = || link.with_machine(|it| it.peer().is_some_and(|it| it.keeps_ring()));
-        match origin {
-            Origin::Share(share) if sites.is_shared(site, share) && *share == settings_share() => {
-                Box::pin(self.answer_settings(site, request)).await
-            }
-            // What is left out looks empty, so that its part is held and then expires.
-            Origin::Share(share)
-                if site.sharing.is_some() && !sites.is_shared(site, share) && keeps_ring() =>
-            {
-                respond_with(None, request, self.service.write_time_ms().await)
-            }
-            Origin::Share(_) => self.answer_copy(site, origin, request).await,
-            _ => {
-                let response = self.answer_copy(site, origin, request).await;
-                response.inspect(|_| self.note_restore_read(link))
-            }
-        }
-    }
-
-    async fn answer_copy(
-        &self,
-        site: &Site,
-        origin: &Origin,
-        request: &Request,
-    ) -> Result<Bytes, Refusal> {
-        let sites = self.definitions();
-        let buckets = || sites.copy(&site.name, origin.share(), false)?.buckets();
-        let share = match origin {
-            Origin::Share(share) => sites.is_shared(site, share).then(|| share.clone()),
-            Origin::Copy(_) | Origin::Part { .. } => buckets().map(|[copy, _]| Share::Bucket(copy)),
-            Origin::Old(_) => buckets().map(|[_, old]| Share::Bucket(old)),
-        };
-        let has_failed = |copy| {
-            self.tables()
-                .statuses
-                .get(&copy)
-                .is_some_and(|status| status.problem.is_some())
-        };
-        let is_public = match origin {
-            Origin::Share(wanted)
-                if share.is_some()
-                    && sites
-                        .copies
-                        .iter()
-                        .any(|copy| copy.suspends(&site.name, wanted, has_failed(copy.id))) =>
-            {
-                let reason = "the share is being restored, and is copied again afterwards";
-                return Err(Refusal::Unavailable(reason.into()));
-            }
-            Origin::Share(Share::Bucket(bucket)) => self.service.is_bucket_marked(bucket),
-            Origin::Copy(wanted) => sites
-                .copy(&site.name, wanted, false)
-                .is_some_and(|copy| copy.public),
-            _ => false,
-        };
-        let collection = Collection {
-            objects: &self.service.objects(),
-            share: &share.ok_or(Refusal::NotShared)?,
-        };
-        let is_stale = async || {
-            collection.objects.pair_state().await == PairState::Mandated(MandateCause::Owner)
-        };
-        let is_listing = matches!(request, Request::Compare { .. });
-        let was_stale = is_listing && is_stale().await;
-        let now_ms = self.service.write_time_ms().await;
-        let response = match (origin, buckets()) {
-            (Origin::Old(_), Some([copy, _])) => {
-                Box::pin(collection.respond_old(&copy, request, now_ms)).await
-            }
-            _ => collection.respond(request, now_ms).await,
-        };
-        match is_listing {
-            true if was_stale || is_stale().await => {
-                response.map(|it| Comparison::mark_stale(&it, is_public))
-            }
-            true if is_public => response.map(|it| Comparison::mark_public(&it)),
-            _ => response,
-        }
     }
 
     async fn run_site_call(

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::id::Id;
 use roundel_base::member::ClusterId;
-use roundel_base::site::{BOARDS_MAX, CopyProblem, CopyStatus};
+use roundel_base::site::{BOARDS_MAX, CopyProblem, CopyStatus, Share};
 use roundel_service::wait;
 use roundel_service::zre::ZreRequest;
 use roundel_service::{Failure, race};
@@ -20,7 +20,8 @@ use super::Sites;
 use super::definition::{Route, Site};
 use super::link::SiteLink;
 use crate::machine::link::Link;
-use crate::wire::{Address, Hello, settings_share};
+use crate::migrate::Protocol;
+use crate::wire::{Address, Hello};
 
 /// Interval at which the progress of copies, and changes of the ring, are sent to a site.
 const HELLO_INTERVAL: Duration = Duration::from_secs(10);
@@ -62,12 +63,22 @@ impl Sites<'_> {
         &self,
         pairing: Id,
         from: (Id, IpAddr),
+        protocol: Protocol,
     ) -> Result<Arc<SiteLink>, Failure> {
         let site = self.site(pairing);
         let site = site.ok_or_else(|| Failure::new(Code::NotFound, "the site was removed"))?;
-        let (hello, now) = (self.hello(&site, None).await?, self.service.now().time);
+        self.load_statuses().await;
+        let (hello, now) = (
+            self.hello(&site, None, protocol).await?,
+            self.service.now().time,
+        );
         let machine = Link::new(now, matches!(site.route, Route::Dialled { .. }), hello);
-        let link = Arc::new(SiteLink::new(pairing, from, machine, now));
+        let link = Arc::new(SiteLink::new(
+            pairing,
+            from,
+            machine.with_protocol(protocol),
+            now,
+        ));
         if let Some(old) = self.with_pairing(pairing, |state| state.link.replace(link.clone())) {
             old.close();
         }
@@ -100,7 +111,12 @@ impl Sites<'_> {
         let (mut program, mut news) = (self.service.env().program.clone(), link.news.subscribe());
         let mut sent: Option<Hello> = None;
         while let Some(site) = self.site(link.pairing).filter(Site::is_paired) {
-            if let Ok(hello) = self.hello(&site, Some(link)).await
+            if let Some(peer) = link.peer() {
+                // After a failure, the next attempt follows within the interval.
+                let _ = Box::pin(self.follow_keeper(&site, &peer)).await;
+            }
+            let protocol = link.with_machine(|machine| machine.protocol());
+            if let Ok(hello) = self.hello(&site, Some(link), protocol).await
                 && sent.replace(hello.clone()).is_none_or(|sent| sent != hello)
             {
                 link.update(|machine| machine.set_hello(hello));
@@ -156,7 +172,12 @@ impl Sites<'_> {
     }
 
     /// Returns the hello for a link, or the first one of a new link.
-    async fn hello(&self, site: &Site, link: Option<&SiteLink>) -> Result<Hello, Failure> {
+    async fn hello(
+        &self,
+        site: &Site,
+        link: Option<&SiteLink>,
+        protocol: Protocol,
+    ) -> Result<Hello, Failure> {
         if site.sharing.is_some() && link.is_some() {
             self.refresh_inventory().await;
         }
@@ -171,13 +192,18 @@ impl Sites<'_> {
                 (it.rate_kib, it.is_local) = (Some(rate_kib), is_local)
             });
         }
-        let tables = self.tables();
+        let (encryption, tables) = (self.encryption(&sites, site), self.tables());
         let offered = tables
             .inventory
             .offered(&sites, site)
             .into_iter()
             .map(|(share, _)| share);
-        let offered = offered.filter(|share| !site.shares.contains(share));
+        let can_be_kept = |share: &Share| {
+            protocol == Protocol::Current
+                || *share == Share::Settings
+                || sites.is_readable(site, share)
+        };
+        let offered = offered.filter(|share| !site.shares.contains(share) && can_be_kept(share));
         let copies = sites
             .copies_of(&site.name)
             .filter(|copy| !copy.is_restore());
@@ -190,7 +216,7 @@ impl Sites<'_> {
             let changed = warning.map(|warning| CopyProblem::Changed(warning.time_ms));
             let obstacle = obstacle
                 .clone()
-                .filter(|_| *copy.origin.share() == settings_share());
+                .filter(|_| *copy.origin.share() == Share::Settings);
             status.problem = obstacle.or(status.problem).or(changed);
             (copy.origin.share().clone(), status)
         });
@@ -205,6 +231,8 @@ impl Sites<'_> {
             ticket_key: site.ticket_key,
             copies: copies.collect(),
             council: sites.councils.first().map(|it| it.id),
+            requested: site.requested,
+            encryption,
         };
         drop(tables);
         hello.shorten_reasons();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
 
 use roundel_base::id::Id;
 use roundel_base::program::Program;
@@ -12,11 +13,16 @@ use roundel_script::BoxFuture;
 use roundel_security::identity::Identity;
 
 use super::Sites;
+use super::copier::LastPass;
 use super::definition::Definitions;
 use super::link::SiteLink;
 use super::progress::Progress;
 use crate::machine::copy::Memory;
+use crate::machine::encrypted;
 use crate::wire::{Address, Greeting, Hello, Verdict};
+
+/// What serves an encrypted copy is freed after this time without a request.
+const UNUSED_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The place at which a site is dialled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +66,7 @@ pub(super) struct Tables {
     /// The status of each copy, by its id.
     pub(super) statuses: BTreeMap<u64, CopyStatus>,
     pub(super) memories: BTreeMap<u64, Memory>,
+    pub(super) passes: BTreeMap<u64, LastPass>,
     pub(super) inventory: Inventory,
     /// The reason why this board cannot listen for sites.
     pub(super) listen_error: Option<String>,
@@ -101,6 +108,10 @@ pub(super) struct Pairing {
     pub(super) is_local: bool,
     /// Of this ring's copies, and of the site's.
     pub(super) progress: [Progress; 2],
+    /// The time at which this board began to find out what its new parts lack.
+    pub(super) measuring: Option<Time>,
+    /// What serves the site's encrypted copy, and when it was last asked.
+    pub(super) serving: (Arc<tokio::sync::Mutex<encrypted::Memory>>, Time),
 }
 
 impl Tables {
@@ -118,6 +129,8 @@ impl Tables {
             rate_kib: None,
             is_local: false,
             progress: Default::default(),
+            measuring: None,
+            serving: (Arc::default(), now),
         })
     }
 }
@@ -126,6 +139,15 @@ impl Pairing {
     /// Returns this board's link, once the site has sent its hello.
     pub(super) fn open_link(&self) -> Option<&Arc<SiteLink>> {
         self.link.as_ref().filter(|link| link.is_open())
+    }
+
+    pub(super) fn free_unused(&self, now: Time) {
+        let (memory, used) = &self.serving;
+        if now.since(*used) >= UNUSED_TIME_MAX
+            && let Ok(mut memory) = memory.try_lock()
+        {
+            memory.shrink();
+        }
     }
 
     pub(super) fn is_linked(&self) -> bool {

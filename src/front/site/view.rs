@@ -20,7 +20,7 @@ use super::Sites;
 use super::definition::{Definitions, Route, Site};
 use super::state::{Destination, Tables};
 use crate::machine::copy::CopyState;
-use crate::wire::Hello;
+use crate::wire::{Encryption, Hello};
 
 /// Interval at which the boards of a small ring ask each other. Larger rings ask less often.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
@@ -51,7 +51,8 @@ struct LinkReport {
 }
 
 impl Sites<'_> {
-    pub(super) fn board_report(&self) -> BoardReport {
+    /// Only an administrator gets the key files, since they let one guess the owner's password.
+    pub(super) fn board_report(&self, is_admin: bool) -> BoardReport {
         let (tables, now) = (self.tables(), self.service.now().time);
         let links = tables.pairings.iter().map(|(pairing, state)| LinkReport {
             pairing: *pairing,
@@ -59,6 +60,15 @@ impl Sites<'_> {
             seen_ago: state.seen.map(|at| now.since(at)),
             hello: state.hello.clone().map(|hello| Hello {
                 ticket_key: None,
+                encryption: Encryption {
+                    key_file: None,
+                    kept_keys: if is_admin {
+                        hello.encryption.kept_keys
+                    } else {
+                        Vec::new()
+                    },
+                    ..hello.encryption
+                },
                 ..hello
             }),
             error: state.error.clone(),
@@ -78,7 +88,7 @@ impl Sites<'_> {
             method: "get_sites".into(),
             params_text: Json::parse(r#"{"local":true}"#).ok(),
             id: Some(Json::NULL),
-            granted: Some(Scope::Write),
+            granted: Some(Scope::Admin),
             ..Request::default()
         };
         let request = request.emit().into();
@@ -103,7 +113,26 @@ impl Sites<'_> {
         if !sites.kept_rings.is_empty() || sites.sites.values().any(|it| it.sharing.is_some()) {
             self.refresh_inventory().await;
         }
-        for copy in &sites.copies {
+        self.load_statuses().await;
+        let (sites, now) = (self.definitions(), self.service.now().time);
+        let mut tables = self.tables();
+        tables
+            .pairings
+            .retain(|id, _| sites.by_pairing(*id).is_some());
+        let exists = |id: &u64| sites.copies.iter().any(|copy| copy.id == *id);
+        tables.statuses.retain(|id, _| exists(id));
+        tables.memories.retain(|id, _| exists(id));
+        tables.passes.retain(|id, _| exists(id));
+        for site in sites.sites.values() {
+            tables.merge(&sites, site, &reports, now);
+            tables.observe_progress(&sites, site, now);
+            tables.pairing(site.pairing, now).free_unused(now);
+        }
+    }
+
+    /// Reads the stored status of each copy that this board knows nothing about.
+    pub(super) async fn load_statuses(&self) {
+        for copy in &self.definitions().copies {
             if !self.tables().statuses.contains_key(&copy.id)
                 && let Some([bucket, _]) = copy.buckets()
                 && let Ok(state) = CopyState::read(&self.service.objects(), &bucket).await
@@ -113,18 +142,6 @@ impl Sites<'_> {
                     .entry(copy.id)
                     .or_insert(state.status);
             }
-        }
-        let (sites, now) = (self.definitions(), self.service.now().time);
-        let mut tables = self.tables();
-        tables
-            .pairings
-            .retain(|id, _| sites.by_pairing(*id).is_some());
-        let exists = |id: &u64| sites.copies.iter().any(|copy| copy.id == *id);
-        tables.statuses.retain(|id, _| exists(id));
-        tables.memories.retain(|id, _| exists(id));
-        for site in sites.sites.values() {
-            tables.merge(&sites, site, &reports, now);
-            tables.observe_progress(&sites, site, now);
         }
     }
 

@@ -235,6 +235,10 @@ impl DavCall {
             self.request.head.method == "MOVE",
             self.service.write_time_ms().await,
         );
+        let is_left_out = self
+            .service
+            .follow_left_out(from.bucket(), to.bucket())
+            .await?;
         let is_shallow = self.request.header("depth") == Some("0") && !is_move;
         let (mut after, mut is_checked) = (None, to.key().len() <= from.key().len());
         loop {
@@ -274,6 +278,7 @@ impl DavCall {
                     keys: &keys,
                     is_move,
                     time_ms,
+                    is_left_out,
                 })
                 .await;
             self.notify(&mut changes).await;

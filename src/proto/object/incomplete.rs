@@ -78,7 +78,11 @@ impl<R: Ring> Objects<R> {
         self.list_complete_with(bucket, request, Entry::new).await
     }
 
-    pub(super) async fn list_complete_with<T>(
+    /// Like [`Objects::list_complete`], with what `entry` makes of each object.
+    ///
+    /// # Errors
+    /// As that.
+    pub async fn list_complete_with<T>(
         &self,
         bucket: &BucketName,
         request: &ListRequest,

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use roundel_base::access::Scope;
 use roundel_base::limit;
 use roundel_base::object::{BLOCK_BYTES, BucketName, Content, NameError, Object, ObjectName};
+use roundel_base::site::mark_left_out;
 use roundel_proto::object::{Attributes, Committed, Condition, ListRequest, ObjectError};
 use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::Code;
@@ -278,6 +279,10 @@ impl Service {
         source.object.set_copy_time(time_ms);
         if context.dry.is_some() {
             return Ok(describe(&to, &source.object));
+        }
+        if self.follow_left_out(from.bucket(), to.bucket()).await? {
+            mark_left_out(&mut source.object.metadata, from.bucket().as_str());
+            roundel_proto::object::check_metadata(&source.object.metadata)?;
         }
         self.create_missing_bucket(to.bucket(), time_ms).await?;
         let committed = objects.copy(source, &to, &Condition::None).await?;

@@ -53,7 +53,7 @@ use roundel_base::rng::RngExt;
 use roundel_base::site::SiteName;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
-use roundel_proto::object::{Objects, Ring};
+use roundel_proto::object::{ObjectError, Objects, Ring};
 
 pub use access::object_url;
 pub(crate) use archive::Archive;
@@ -190,6 +190,23 @@ impl Service {
     /// Records that this board has left its ring for another.
     pub(crate) fn note_ring_change(&self, now: Time) {
         lock(&self.shared.files.writers).moved_at = Some(now);
+    }
+
+    /// Prepares a copy between two buckets, so that what is left out of an off-site copy stays so.
+    /// Returns whether each file needs [`mark_left_out`](roundel_base::site::mark_left_out).
+    ///
+    /// # Errors
+    /// If the ring cannot store that the target is left out too.
+    pub async fn follow_left_out(
+        &self,
+        from: &BucketName,
+        to: &BucketName,
+    ) -> Result<bool, ObjectError> {
+        let Some(sites) = self.site_links().filter(|_| from != to) else {
+            return Ok(false);
+        };
+        let followed = sites.follow_left_out(from, to).await;
+        followed.map_err(|it| CallError::unavailable(it.reason().to_string()).into())
     }
 
     pub(crate) fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {

@@ -1,7 +1,6 @@
 //! The settings that travel with an off-site copy, and come back with its restore.
 //!
-//! They hold no credential and no device, since the keeper can read them. It could also change
-//! them, so whatever would run by itself comes back paused.
+//! They hold no credential and no device, so whatever would run by itself comes back paused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -152,12 +151,16 @@ impl Portable<'_> {
             let params = json!({"default": true, "keep_s": keep_s, "warn": warn});
             self.apply("set_history", &params, context).await?.ok();
         }
-        self.import_program(&settings.program, context).await
+        self.import_scripts(settings, context).await
     }
 
-    async fn import_program(
+    /// Adds the scripts whose names are free, and returns a note about them.
+    ///
+    /// # Errors
+    /// As [`Portable::import`].
+    pub async fn import_scripts(
         &self,
-        program: &Map<String, Value>,
+        PortableSettings { program, .. }: &PortableSettings,
         context: &CallContext,
     ) -> Result<Option<String>, Failure> {
         let entries = |program: &Map<String, Value>, list: &str| {

@@ -35,6 +35,16 @@ pub trait SiteLinks: Send + Sync {
         Vec::new()
     }
 
+    /// See [`Service::follow_left_out`](crate::Service::follow_left_out).
+    fn follow_left_out<'a>(
+        &'a self,
+        from: &'a BucketName,
+        to: &'a BucketName,
+    ) -> BoxFuture<'a, Result<bool, Failure>>;
+
+    /// Records that the owner knows her password, which can therefore open an encrypted copy.
+    fn note_login(&self) -> BoxFuture<'_, ()>;
+
     /// Returns the ids of the sites' rings. One that is still on this LAN is meant to be separate.
     fn rings(&self) -> Vec<String> {
         Vec::new()

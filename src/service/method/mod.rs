@@ -200,8 +200,12 @@ impl Method {
                         | ProgramMethod::CreateHook
                         | ProgramMethod::MakeS3Key
                         | ProgramMethod::SetCertificate
-                ) | Run::Site(SiteMethod::InviteSite | SiteMethod::AddSite)
-                    | Run::Notify(NotifyMethod::Add)
+                ) | Run::Site(
+                    SiteMethod::InviteSite
+                        | SiteMethod::AddSite
+                        | SiteMethod::GetCopyKey
+                        | SiteMethod::UnlockCopy
+                ) | Run::Notify(NotifyMethod::Add)
             )
     }
 

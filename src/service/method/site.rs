@@ -19,6 +19,10 @@ pub enum SiteMethod {
     SetCopy,
     /// Begins a restore.
     RestoreCopy,
+    /// Returns the key of an encrypted copy.
+    GetCopyKey,
+    /// Takes over the key of a copy that an earlier ring has made.
+    UnlockCopy,
 }
 
 const NAME: Param = Param::required("name", "a site's name");
@@ -121,6 +125,11 @@ pub(super) const METHODS: &[Method] = &[
                 "leave_out",
                 "a list of the buckets that * lacks; keys: for keys and scripts",
             ),
+            Param::optional("copy_now", "true: ask the site to update its copy"),
+            Param::optional(
+                "has_sheet",
+                "true: the owner has the key of the copy on paper",
+            ),
         ],
         "{name}",
         "Changes a site's rights and settings.",
@@ -181,5 +190,27 @@ pub(super) const METHODS: &[Method] = &[
         ],
         "{site, share, bucket}",
         "Begins to fetch the copy that a site keeps of this ring or its share.",
+    ),
+    method(
+        "get_copy_key",
+        SiteMethod::GetCopyKey,
+        &[SITE],
+        "{site, key}",
+        "Returns the key that opens a site's copy of this ring. Only over TLS or on the board \
+         itself.",
+    ),
+    method(
+        "unlock_copy",
+        SiteMethod::UnlockCopy,
+        &[
+            SITE,
+            Param::required(
+                "secret",
+                "the key from the recovery sheet, or the earlier ring's password",
+            ),
+        ],
+        "{site}",
+        "Lets a new ring restore and continue an encrypted copy. Only over TLS or on the board \
+         itself.",
     ),
 ];

@@ -96,6 +96,7 @@ const NEEDS: [(Scope, &str); 3] = [
          export_program create_token revoke_token create_hook revoke_hook get_credentials \
          export_key set_label raise_ring check_data make_s3_key list_s3_keys remove_s3_key \
          invite_site add_site set_site set_copy restore_copy remove_site \
+         get_copy_key unlock_copy \
          found_council join_council leave_council move_council blink_machine restart_machine \
          shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
          get_notifications test_notification remove_notification expect_writes set_history \
@@ -106,7 +107,7 @@ const NEEDS: [(Scope, &str); 3] = [
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
-const SECRET: [&str; 11] = [
+const SECRET: [&str; 13] = [
     "set_certificate",
     "add_notification",
     "make_join_code",
@@ -118,6 +119,8 @@ const SECRET: [&str; 11] = [
     "make_s3_key",
     "invite_site",
     "add_site",
+    "get_copy_key",
+    "unlock_copy",
 ];
 /// Documents that any caller with a valid Host header may read.
 const DOCUMENTS: [&str; 6] = [

@@ -25,7 +25,7 @@ pub fn exchange(home: &Home, messages: &[Message]) -> Vec<Message> {
     fs::write(home.laptop_path("frames"), frames.concat()).unwrap();
     let to = SocketAddr::new(home.nodes[0].endpoint().ip(), SITE_PORT);
     home.shell(&format!(
-        "timeout 3 openssl s_client -quiet -alpn roundel-site/1 -connect {to} \
+        "timeout 3 openssl s_client -quiet -alpn roundel-site/2 -connect {to} \
              -cert certificate.pem -key key.pem <frames >response 2>log || true"
     ));
     let mut response = BytesMut::from(&fs::read(home.laptop_path("response")).unwrap()[..]);
@@ -54,6 +54,8 @@ pub fn pair(home: &Home) -> Vec<Message> {
         ticket_key: None,
         copies: Vec::new(),
         council: None,
+        requested: 0,
+        encryption: Default::default(),
     };
     let join = Message::Greeting(Greeting::Join { secret, boards });
     assert_eq!(

@@ -121,7 +121,7 @@ fn send_other_protocols(home: &Home, client: Client) {
 /// `secret` is that of an invitation which another ring has used.
 fn call_without_pairing(home: &Home, to: SocketAddr, secret: [u8; 16]) {
     // With -quiet, the client runs until the board closes the connection.
-    let connect = format!("openssl s_client -brief -quiet -alpn roundel-site/1 -connect {to}");
+    let connect = format!("openssl s_client -brief -quiet -alpn roundel-site/2 -connect {to}");
     home.shell(&format!(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=aunt \
              -keyout key.pem -out certificate.pem

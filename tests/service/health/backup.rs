@@ -358,12 +358,14 @@ fn new_ring_reports_a_restored_phone_as_stopped_and_keeps_a_computer_retired() {
             let keep = json!({"site": "site0", "share": "*", "max_bytes": 1 << 30});
             insist(1, "set_copy", keep).await;
             sleep(SECOND * 120).await;
+            let key = insist(0, "get_copy_key", json!(["site1"])).await["key"].take();
             FIRST.kill();
 
             let home = add_ring(2).await;
             let invitation = line::invite(home, 1).await;
             let again = json!({"invitation": invitation, "name": "site0"});
             insist(1, "add_site", again).await;
+            insist(home, "unlock_copy", json!({"site": "site1", "secret": key})).await;
             insist(home, "restore_copy", json!({"site": "site1", "share": "*"})).await;
             sleep(SECOND * 180).await;
             let list = insist(home, "get_backups", json!({})).await;

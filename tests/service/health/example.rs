@@ -296,6 +296,7 @@ fn front_ends() -> Vec<Problem> {
         copy(CopyName::Kept("4e5f".into()), Some(CopyProblem::Held(412)), true),
         copy(CopyName::Remote(share()), Some(CopyProblem::OtherRing), false),
         copy(CopyName::Restore("4e5f".into()), None, false),
+        SiteProblem::NoKey, SiteProblem::Readable { waits_for_keeper: false }, SiteProblem::Waiting,
     ];
     let aunt = || "aunt".to_owned();
     let council = {

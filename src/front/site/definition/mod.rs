@@ -4,6 +4,7 @@
 //! boards count only for the pairing in the settings, so news from a site never undoes its removal
 //! or a new invitation.
 
+pub(crate) mod offer;
 pub(crate) mod ring;
 
 use std::collections::BTreeMap;
@@ -20,8 +21,9 @@ use roundel_service::front::site::Membership;
 use roundel_service::method::Args;
 use roundel_service::program::slot;
 
-use crate::wire::{Address, Origin};
-use ring::{KeptRing, RingRestore, Sharing};
+use crate::wire::{Address, Origin, When};
+use offer::Offer;
+use ring::{Form, KeptRing, RingRestore, Sharing};
 
 /// The owner's settings of a site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +40,9 @@ pub struct Site {
     /// Set while the site may copy the whole ring.
     #[serde(default)]
     pub(super) sharing: Option<Sharing>,
+    /// A random number, which the owner's *Copy now* replaces.
+    #[serde(default)]
+    pub(super) requested: u64,
     /// The owner has chosen `rate_kib`. See [`Site::chosen_rate_kib`].
     #[serde(default)]
     pub(super) has_rate: bool,
@@ -109,6 +114,7 @@ impl Site {
             allow: None,
             shares: Vec::new(),
             sharing: None,
+            requested: 0,
             has_rate: false,
             rate_kib: RATE_KIB_DEFAULT,
             serve: false,
@@ -161,6 +167,7 @@ pub(super) struct SiteCopy {
     pub(super) id: u64,
     pub(super) site: SiteName,
     /// The objects at the site.
+    #[serde(with = "crate::migrate::origin")]
     pub(super) origin: Origin,
     pub(super) target: Share,
     /// The time of its creation, in milliseconds since 1970.
@@ -179,6 +186,9 @@ pub(super) struct SiteCopy {
     /// This is a part of the copy or restore of a whole ring, without a definition of its own.
     #[serde(skip)]
     pub(super) is_part: bool,
+    /// The form of such a copy.
+    #[serde(skip)]
+    pub(super) form: Form,
 }
 
 /// The owner's settings of a copy. The last three are random numbers, which the owner's requests
@@ -205,10 +215,7 @@ impl SiteCopy {
             && self.origin.share() == share
             && match self.origin {
                 Origin::Old(_) => false,
-                Origin::Part {
-                    time_ms: Some(_), ..
-                } => !has_failed,
-                _ => true,
+                _ => self.origin.when() == When::Latest || !has_failed,
             };
         self.is_restore() && !self.done && (fills || reads)
     }
@@ -218,10 +225,7 @@ impl SiteCopy {
     }
 
     pub(super) fn bucket(&self) -> Option<&BucketName> {
-        match &self.target {
-            Share::Bucket(bucket) => Some(bucket),
-            Share::Keys(_) => None,
-        }
+        self.target.bucket()
     }
 
     /// Returns the bucket of a copy, and that of its old objects.
@@ -251,6 +255,8 @@ pub(crate) struct Definitions {
     pub(super) copies: Vec<SiteCopy>,
     pub(super) kept_rings: BTreeMap<SiteName, KeptRing>,
     pub(super) ring_restores: BTreeMap<SiteName, RingRestore>,
+    /// By the name of the site, which may have been removed.
+    pub(super) offers: BTreeMap<SiteName, Offer>,
     /// The site of each bucket that a copy writes.
     pub(super) copied: BTreeMap<BucketName, SiteName>,
     /// The councils, oldest first. The ring takes part in the first.

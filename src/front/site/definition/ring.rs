@@ -12,13 +12,16 @@ use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
 use roundel_base::program::{Definition, Kind, Slot};
 use roundel_base::site::{CopyProblem, Share, SiteName};
+use roundel_offsite::KeyFile;
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
 use roundel_service::program::slot;
 
+use super::offer::Offer;
 use super::{CopySettings, Definitions, SiteCopy};
 use crate::Sites;
-use crate::wire::{BEFORE_HOLD_MS, Hello, Origin};
+use crate::machine::copy::Findings;
+use crate::wire::{Hello, Origin, When};
 
 /// The source's offer of its whole ring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +53,22 @@ pub(crate) struct PartList {
     /// The last ring that has offered itself.
     pub(crate) ring: Option<ClusterId>,
     pub(crate) parts: Vec<Part>,
+    /// The first key file of the source, which no attack there can displace, and the newest ones.
+    #[serde(default)]
+    pub(crate) keys: Vec<KeyFile>,
+}
+
+/// The form in which a part is kept.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Form {
+    #[default]
+    #[serde(rename = "p")]
+    Plain,
+    /// Encrypted, but its plain files stay until all have arrived in that form.
+    #[serde(rename = "c")]
+    Converting,
+    #[serde(rename = "e")]
+    Encrypted,
 }
 
 /// One part of a copy. The members are those of [`SiteCopy`], under names that save room.
@@ -64,6 +83,8 @@ pub(crate) struct Part {
     pub(crate) time_ms: u64,
     #[serde(rename = "p", default, skip_serializing_if = "is_default")]
     pub(crate) is_public: bool,
+    #[serde(rename = "f", default, skip_serializing_if = "is_default")]
+    pub(crate) form: Form,
 }
 
 /// A ring that this one keeps.
@@ -87,6 +108,17 @@ pub(crate) struct RingRestore {
     pub(crate) parts: Vec<RestorePart>,
     /// What the owner must still do about the scripts.
     pub(crate) note: Option<String>,
+    /// Only the keys and the scripts are wanted, maybe as they were at a time.
+    #[serde(default)]
+    pub(crate) only_keys: bool,
+    #[serde(default)]
+    pub(crate) as_of_ms: Option<u64>,
+    /// The first keys that were skipped.
+    #[serde(default)]
+    pub(crate) skipped_keys: Vec<String>,
+    /// The parts that the source's settings list, and the keeper does not.
+    #[serde(default)]
+    pub(crate) absent: Vec<Share>,
 }
 
 /// One part of a restore, with short names like [`Part`].
@@ -104,6 +136,14 @@ pub(crate) struct RestorePart {
     pub(crate) is_done: bool,
     #[serde(rename = "m", default, skip_serializing_if = "is_default")]
     pub(crate) missing: u64,
+    /// The copy had never been complete, or has no whole inventory.
+    #[serde(rename = "l", default, skip_serializing_if = "is_default")]
+    pub(crate) is_lacking: bool,
+    #[serde(rename = "k", default, skip_serializing_if = "is_default")]
+    pub(crate) skipped: u64,
+    /// The report of the restore has a file about it.
+    #[serde(rename = "r", default, skip_serializing_if = "is_default")]
+    pub(crate) has_report: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -112,12 +152,14 @@ pub(crate) enum Stored {
     RingCopy(RingCopy),
     PartList(PartList),
     RingRestore(RingRestore),
+    Offer(Offer),
 }
 
-/// The names of the three slots of a site.
+/// The names of the slots of a site.
 pub(crate) const COPY_SLOT: &str = "ring";
 pub(crate) const LIST_SLOT: &str = "parts";
 pub(crate) const RESTORE_SLOT: &str = "ring-restore";
+const OFFER_SLOT: &str = "offer";
 
 pub(crate) fn ring_slot(site: &SiteName, name: &str) -> Slot {
     slot(Kind::Copy, &format!("{site}/{name}"))
@@ -131,17 +173,6 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub(crate) fn number_of(text: &str) -> u64 {
     let digest = Id::of(text.as_bytes());
     u64::from_le_bytes(*digest.as_bytes().first_chunk().expect("it has 32 bytes"))
-}
-
-impl Sharing {
-    /// Leaves out the target of each restore whose share is left out.
-    pub(crate) fn extend_to<'a>(&mut self, restores: impl Iterator<Item = (&'a Share, &'a Share)>) {
-        for (share, target) in restores {
-            if self.left_out.contains(share) && !self.left_out.contains(target) {
-                self.left_out.push(target.clone());
-            }
-        }
-    }
 }
 
 impl KeptRing {
@@ -159,7 +190,10 @@ impl KeptRing {
         self.list.parts.iter().map(|part| SiteCopy {
             id: number_of(&format!("{}/{}", copy.id, part.share)),
             site: copy.site.clone(),
-            origin: Origin::Share(part.share.clone()),
+            origin: match part.form {
+                Form::Plain => Origin::Share(part.share.clone()),
+                _ => Origin::Encrypted(part.share.clone()),
+            },
             target: part.bucket.clone(),
             time_ms: part.time_ms,
             settings: Some(CopySettings {
@@ -173,6 +207,7 @@ impl KeptRing {
             public: part.is_public,
             missing: 0,
             is_part: true,
+            form: part.form,
         })
     }
 }
@@ -191,14 +226,14 @@ impl RingRestore {
         parts.map(|part| SiteCopy {
             id: number_of(&format!("{}/{}", self.id, part.share)),
             site: self.site.clone(),
-            origin: match part.is_before_hold {
-                true => Origin::Part {
-                    share: part.share.clone(),
-                    prefix: String::new(),
-                    time_ms: Some(BEFORE_HOLD_MS),
+            origin: Origin::at(
+                part.share.clone(),
+                match self.as_of_ms {
+                    Some(time_ms) => When::Partial(time_ms),
+                    None if part.is_before_hold => When::BeforeHold,
+                    None => When::Latest,
                 },
-                false => Origin::Copy(part.share.clone()),
-            },
+            ),
             target: part.target().clone(),
             time_ms: self.time_ms,
             settings: None,
@@ -206,11 +241,25 @@ impl RingRestore {
             public: false,
             missing: part.missing,
             is_part: true,
+            form: Form::default(),
         })
     }
 }
 
 impl RestorePart {
+    pub(crate) fn new(share: Share) -> Self {
+        RestorePart {
+            share,
+            bucket: None,
+            is_before_hold: false,
+            is_done: false,
+            missing: 0,
+            is_lacking: false,
+            skipped: 0,
+            has_report: false,
+        }
+    }
+
     pub(crate) fn target(&self) -> &Share {
         self.bucket.as_ref().unwrap_or(&self.share)
     }
@@ -225,6 +274,7 @@ impl Definitions {
                 Stored::RingCopy(copy) => copies.push(copy),
                 Stored::PartList(list) => drop(lists.insert(list.of, list)),
                 Stored::RingRestore(it) => drop(self.ring_restores.insert(it.site.clone(), it)),
+                Stored::Offer(offer) => drop(self.offers.insert(offer.site.clone(), offer)),
             }
         }
         for copy in copies {
@@ -281,6 +331,7 @@ impl Sites<'_> {
             Stored::RingCopy(_) => COPY_SLOT,
             Stored::PartList(_) => LIST_SLOT,
             Stored::RingRestore(_) => RESTORE_SLOT,
+            Stored::Offer(_) => OFFER_SLOT,
         };
         (self.service).definition_change((Kind::Copy, ring_slot(site, name)), &stored, context)
     }
@@ -289,6 +340,7 @@ impl Sites<'_> {
     pub(crate) async fn store_part(
         &self,
         part: &SiteCopy,
+        findings: &Findings,
         context: &CallContext,
     ) -> Result<(), Failure> {
         let _editing = self.state.editing.lock().await;
@@ -300,12 +352,18 @@ impl Sites<'_> {
             let mut restore = sites.ring_restores[&part.site].clone();
             for it in restore.parts.iter_mut().filter(|it| it.share == *share) {
                 (it.is_done, it.missing) = (part.done, part.missing);
+                // An inventory says exactly what is missing.
+                it.is_lacking =
+                    findings.is_lacking || (it.is_lacking && findings.missing.is_none());
+                it.skipped = findings.skipped;
+                it.has_report = findings.skipped > 0 || findings.missing > Some(0);
             }
+            restore.skipped_keys.extend(findings.skipped_keys.clone());
             Stored::RingRestore(restore)
         } else {
             let mut list = sites.kept_rings[&part.site].list.clone();
             for it in list.parts.iter_mut().filter(|it| it.share == *share) {
-                it.is_public = part.public;
+                (it.is_public, it.form) = (part.public, part.form);
             }
             Stored::PartList(list)
         };

@@ -10,7 +10,7 @@ use roundel_base::version::Stamp;
 use roundel_proto::object::history::{COPY_HORIZON_STEP_MS, HistoryError};
 use roundel_proto::object::{ObjectError, Objects, Ring};
 
-use crate::wire::{BEFORE_HOLD_MS, Refusal};
+use crate::wire::{Refusal, When};
 
 /// Beyond this number of complete passes, every second one of the older half is forgotten.
 const STAMPS_MAX: usize = 2_048;
@@ -70,22 +70,40 @@ pub(super) async fn record_hold<R: Ring>(
     written.await.map(drop)
 }
 
+/// Returns the timestamp of an earlier state, or `None` for the latest.
+pub(super) async fn stamp_of<R: Ring>(
+    objects: &Objects<R>,
+    bucket: &BucketName,
+    when: When,
+) -> Result<Option<Stamp>, Refusal> {
+    let (time_ms, is_partial) = match when {
+        When::Latest => return Ok(None),
+        When::Complete(time_ms) => (time_ms, false),
+        When::Partial(time_ms) => (time_ms, true),
+        When::BeforeHold => return before_hold(objects, bucket).await.map(Some),
+    };
+    pass_before(objects, bucket, time_ms, is_partial)
+        .await
+        .map(Some)
+}
+
+async fn before_hold<R: Ring>(objects: &Objects<R>, bucket: &BucketName) -> Result<Stamp, Refusal> {
+    let read = objects.read(BeforeHold::key(bucket), Consistency::Quorum);
+    let found = read
+        .await
+        .map_err(|error| Refusal::Unavailable(crate::wire::reason(&error)))?;
+    let unknown = || Refusal::Unavailable("it does not know when the change began".into());
+    found.map(|BeforeHold(stamp)| stamp).ok_or_else(unknown)
+}
+
 /// Returns the end of the last complete pass before a time, which is in milliseconds since 1970.
 /// `is_partial` asks for whatever the copy had at that time instead.
-pub(super) async fn pass_before<R: Ring>(
+async fn pass_before<R: Ring>(
     objects: &Objects<R>,
     bucket: &BucketName,
     time_ms: u64,
     is_partial: bool,
 ) -> Result<Stamp, Refusal> {
-    if time_ms == BEFORE_HOLD_MS {
-        let read = objects.read(BeforeHold::key(bucket), Consistency::Quorum);
-        let found = read
-            .await
-            .map_err(|error| Refusal::Unavailable(crate::wire::reason(&error)))?;
-        let unknown = || Refusal::Unavailable("it does not know when the change began".into());
-        return found.map(|BeforeHold(stamp)| stamp).ok_or_else(unknown);
-    }
     let passes = match CompletePasses::read(objects, bucket).await {
         Err(ObjectError::History(HistoryError::Off(_))) => {
             let reason = "its copy has no history, which `roundel site keep --history` starts";

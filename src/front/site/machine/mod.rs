@@ -4,6 +4,8 @@
 //! |---|---|
 //! | [`link`] | the state machine of one link: requests, priorities, the rate, pings |
 //! | [`collection`] | a bucket or a key prefix as a list of objects; answers a copy's requests |
+//! | `value` | a key as such an object |
+//! | [`encrypted`] | the source's inventory of a share; serves its encrypted form |
 //! | `complete` | the times at which a copy with history was complete |
 //! | [`copy`] | a pass, which brings a copy up to date or restores one |
 //!
@@ -13,5 +15,7 @@
 pub mod collection;
 mod complete;
 pub mod copy;
+pub mod encrypted;
 pub mod link;
+pub(crate) mod value;
 mod versions;

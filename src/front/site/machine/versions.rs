@@ -4,16 +4,15 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
 use roundel_base::object::history::{Counter, VersionId};
 use roundel_base::object::{BucketName, KEY_BYTES_MAX};
 use roundel_base::time::WallTime;
+use roundel_offsite::Name;
 use roundel_proto::object::history::{Listed, Selector, View};
 use roundel_proto::object::{ListRequest, ObjectError, Ring};
 
-use super::collection::{Collection, Wanted, compare, head_of, refusal};
-use crate::wire::{Chunk, HEADS_MAX, Head, Refusal, Request};
+use super::collection::{Answer, Collection, compare, head_of, refusal};
+use crate::wire::{HEADS_MAX, Head, Refusal, Request};
 
 const FOLDER: &str = "versions/";
 
@@ -27,7 +26,7 @@ impl<R: Ring> Collection<'_, R> {
         copy: &BucketName,
         request: &Request,
         now_ms: u64,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Answer, Refusal> {
         match request {
             Request::Compare {
                 after,
@@ -53,15 +52,11 @@ impl<R: Ring> Collection<'_, R> {
                     has_more = heads.len() > HEADS_MAX;
                     heads.truncate(HEADS_MAX);
                 }
-                Ok(compare(heads, has_more, *digest, now_ms).encode())
+                Ok(Answer::Comparison(compare(
+                    heads, has_more, *digest, now_ms,
+                )))
             }
-            Request::Read {
-                key,
-                etag,
-                offset,
-                length,
-                ..
-            } if key.starts_with(FOLDER) => {
+            Request::Read { key, .. } if key.starts_with(FOLDER) => {
                 let (key, name) = key[FOLDER.len()..]
                     .rsplit_once('/')
                     .ok_or(Refusal::Removed)?;
@@ -70,16 +65,8 @@ impl<R: Ring> Collection<'_, R> {
                     .nth(1)
                     .and_then(VersionId::parse)
                     .ok_or(Refusal::Removed)?;
-                let wanted = Wanted {
-                    etag: etag.as_deref(),
-                    offset: *offset,
-                    length: u64::from(*length),
-                };
-                let (description, bytes) = self
-                    .read_object(copy, (key, Some(Selector::Id(id))), wanted)
-                    .await?;
-                let description = (*offset == 0).then_some(description);
-                Ok(Chunk { description, bytes }.encode())
+                let file = self.object(copy, key, Some(Selector::Id(id))).await;
+                self.chunk(key, &file.map_err(refusal)?, request).await
             }
             _ => self.respond(request, now_ms).await,
         }
@@ -134,7 +121,8 @@ impl<R: Ring> Collection<'_, R> {
     }
 }
 
-/// Returns the head of a version that is not current, unless its name would be too long.
+/// Returns the head of a version that is not current, unless it is encrypted, or its name would be
+/// too long.
 fn old_head(listed: Listed) -> Option<Head> {
     let Listed { key, id, .. } = &listed;
     let extension = key
@@ -148,6 +136,7 @@ fn old_head(listed: Listed) -> Option<Head> {
     );
     let file = listed
         .file
+        .filter(|it| Name::parse(&it.key).is_none())
         .filter(|_| !listed.is_current && key.len() <= KEY_BYTES_MAX)?;
     Some(Head {
         key,

@@ -85,11 +85,11 @@ pub(super) fn run(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let from = (secured.board, secured.address);
-        let Ok(link) = Sites::of(&service).open_site_link(pairing, from).await else {
+        let sites = Sites::of(&service);
+        let Ok(link) = sites.open_site_link(pairing, from, secured.protocol).await else {
             return;
         };
         let _registration = Registration(&service, link.clone());
-        let sites = Sites::of(&service);
         let is_direct = sites.site(pairing).is_some_and(|site| site.is_direct());
         link.set_local(is_direct && is_neighbour(&service, secured.address.to_canonical()));
         let name = sites.site(pairing).map(|site| site.name.to_string());

@@ -25,6 +25,7 @@ use roundel_runtime::tls::{EstablishedTls, provider};
 use roundel_security::cipher::has_aes_instructions;
 use roundel_service::certificate::{Subject, issue};
 
+use crate::migrate::{self, Protocol};
 use crate::wire::ALPN;
 
 /// The name in every certificate (RFC 2606).
@@ -36,6 +37,7 @@ pub(super) struct Secured {
     /// The id that the other end has proved.
     pub(super) board: Id,
     pub(super) address: std::net::IpAddr,
+    pub(super) protocol: Protocol,
 }
 
 /// This board's side of TLS.
@@ -73,7 +75,7 @@ impl SiteTls {
         config.ignore_client_order = !has_aes_instructions();
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.alpn_protocols = vec![ALPN.to_vec(), migrate::ALPN.to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(config));
         Ok(SiteTls {
             provider,
@@ -99,7 +101,7 @@ impl SiteTls {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_client_cert_resolver(self.own.clone());
-        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.alpn_protocols = vec![ALPN.to_vec(), migrate::ALPN.to_vec()];
         config.resumption = rustls::client::Resumption::disabled();
         let name = ServerName::IpAddress(stream.peer_addr()?.ip().into());
         let connecting = TlsConnector::from(Arc::new(config)).connect(name, Opened::fresh(stream));
@@ -110,11 +112,17 @@ impl SiteTls {
 fn secured(stream: EstablishedTls) -> io::Result<Secured> {
     let (socket, state) = stream.get_ref();
     let certificate = state.peer_certificates().and_then(<[_]>::first);
-    let certificate = certificate.filter(|_| state.alpn_protocol() == Some(ALPN));
-    let certificate = certificate.ok_or_else(|| io::Error::other("the other end is not a site"))?;
+    let protocol = match state.alpn_protocol() {
+        Some(ALPN) => Some(Protocol::Current),
+        Some(migrate::ALPN) => Some(Protocol::Previous),
+        _ => None,
+    };
+    let not_a_site = || io::Error::other("the other end is not a site");
+    let (certificate, protocol) = certificate.zip(protocol).ok_or_else(not_a_site)?;
     Ok(Secured {
         board: id_of(certificate).map_err(io::Error::other)?,
         address: socket.get_ref().peer_addr()?.ip().to_canonical(),
+        protocol,
         stream,
     })
 }

@@ -19,12 +19,12 @@ use super::bucket_names;
 use crate::Sites;
 use crate::copy::{BYTES_MAX, KEEP_DAYS_DEFAULT, KEEP_DAYS_MAX, bucket_stem};
 use crate::definition::ring::{
-    COPY_SLOT, KeptRing, LIST_SLOT, Part, PartList, RingCopy, Stored, ring_slot,
+    COPY_SLOT, Form, KeptRing, LIST_SLOT, Part, PartList, RingCopy, Stored, ring_slot,
 };
 use crate::definition::{Site, SiteCopy, old_bucket};
 use crate::machine::copy::set_normal;
 use crate::method::EVERYTHING;
-use crate::wire::{Hello, PARTS_MAX, settings_share};
+use crate::wire::{Hello, KEPT_KEYS_MAX, PARTS_MAX};
 
 /// A part stays at least this long, so that a source cannot wear out the SD cards with its list.
 const PART_LIFE_MS_MIN: u64 = 86_400_000;
@@ -68,7 +68,8 @@ impl Sites<'_> {
             && known.as_ref().map(|it| it.copy.keep_days) != Some(kept.copy.keep_days)
         {
             // This also raises the ring, while the owner can still be told why that fails.
-            self.add_parts(&mut kept, &[settings_share()], context)
+            let source = self.current_hello(site);
+            self.add_parts(&mut kept, (&[Share::Settings], source.as_ref()), context)
                 .await?;
             for part in &kept.list.parts {
                 self.start_history(&part.bucket, &kept.copy).await?;
@@ -129,11 +130,13 @@ impl Sites<'_> {
             bucket: copy.target.clone(),
             time_ms: copy.time_ms,
             is_public: copy.public,
+            form: Form::Plain,
         });
         let list = PartList {
             of: copy.id,
             ring: Some(source.ring),
             parts: parts.collect(),
+            keys: Vec::new(),
         };
         Ok(KeptRing { copy, list })
     }
@@ -202,7 +205,7 @@ impl Sites<'_> {
         };
         match bucket {
             Share::Bucket(it) => self.service.objects().set_history(Some(it), settings).await,
-            Share::Keys(_) => Ok(()),
+            _ => Ok(()),
         }
     }
 
@@ -210,7 +213,7 @@ impl Sites<'_> {
     async fn add_parts(
         &self,
         KeptRing { copy, list }: &mut KeptRing,
-        shares: &[Share],
+        (shares, source): (&[Share], Option<&Hello>),
         context: &CallContext,
     ) -> Result<(), Failure> {
         let (site, sites) = (&copy.site, self.definitions());
@@ -231,7 +234,7 @@ impl Sites<'_> {
                     Share::Bucket(it) => {
                         buckets.contains(it) || old_bucket(it).as_ref() == buckets.first()
                     }
-                    Share::Keys(_) => false,
+                    _ => false,
                 };
                 if list.parts.iter().any(is_taken)
                     || self
@@ -242,7 +245,13 @@ impl Sites<'_> {
                     continue;
                 }
                 self.start_history(&bucket, copy).await?;
+                let form = match source.is_some_and(|it| encrypts(it, share)) {
+                    true if self.is_unused(&buckets[0]).await? => Form::Encrypted,
+                    true => Form::Converting,
+                    false => Form::Plain,
+                };
                 list.parts.push(Part {
+                    form,
                     share: share.clone(),
                     bucket,
                     time_ms,
@@ -254,9 +263,13 @@ impl Sites<'_> {
         Ok(())
     }
 
+    async fn is_unused(&self, bucket: &BucketName) -> Result<bool, Failure> {
+        self.is_empty(&Share::Bucket(bucket.clone()), "").await
+    }
+
     /// Makes the parts follow the list of a source that offers its ring.
     pub(crate) async fn update_parts(&self, site: &Site, source: &Hello) -> Result<(), Failure> {
-        if !source.offers_ring() || !self.definitions().kept_rings.contains_key(&site.name) {
+        if !source.is_ready() || !self.definitions().kept_rings.contains_key(&site.name) {
             return Ok(());
         }
         let _editing = self.state.editing.lock().await;
@@ -268,6 +281,7 @@ impl Sites<'_> {
         if kept.list.ring.replace(source.ring) != Some(source.ring) {
             (kept.list.parts.iter_mut()).for_each(|part| part.time_ms = now_ms);
         }
+        follow_encryption(&mut kept.list, source);
         for part in sites.parts(&site.name, false) {
             let (share, status) = (
                 part.origin.share(),
@@ -284,7 +298,9 @@ impl Sites<'_> {
             }
         }
         // The parts so far are stored even if a later one fails.
-        let added = self.add_parts(&mut kept, &source.shares, context).await;
+        let added = self
+            .add_parts(&mut kept, (&source.shares, Some(source)), context)
+            .await;
         if kept.list != known.list {
             let change = self.ring_change(&site.name, Stored::PartList(kept.list), context)?;
             self.service.define(vec![change], context).await?;
@@ -310,5 +326,29 @@ impl Sites<'_> {
             }
         }
         Ok(true)
+    }
+}
+
+fn encrypts(source: &Hello, share: &Share) -> bool {
+    source.can_encrypt() && !source.encryption.readable_shares.contains(share)
+}
+
+/// Stores the source's key file, and gives each part the form in which it is offered.
+fn follow_encryption(list: &mut PartList, source: &Hello) {
+    let Some(file) = &source.encryption.key_file else {
+        return;
+    };
+    if !list.keys.contains(file) {
+        if list.keys.len() >= KEPT_KEYS_MAX {
+            list.keys.remove(1);
+        }
+        list.keys.push(file.clone());
+    }
+    for part in &mut list.parts {
+        part.form = match (encrypts(source, &part.share), part.form) {
+            (false, _) => Form::Plain,
+            (true, Form::Plain) => Form::Converting,
+            (true, form) => form,
+        };
     }
 }

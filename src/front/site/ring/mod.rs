@@ -11,19 +11,23 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `offer` | the source: what it shares, and its settings as a file |
+//! | `key` | the source: the key of its copy, and what is still readable |
+//! | `left_out` | the source: what stays at home, also under another name |
 //! | `keep` | the keeper: its settings, and the list of parts |
 //! | `restore` | the way back |
 //! | `summary` | adds the parts up, for `get_sites` and the problems |
+//! | `row` | the rows of the parts, the state of the encryption, and what a restore lacks |
 
 mod keep;
+mod key;
+mod left_out;
 mod offer;
 mod restore;
+mod row;
 mod summary;
 
 use roundel_base::object::BucketName;
 
-/// The file with the settings.
-const SETTINGS_FILE: &str = "settings.json";
 /// The length of a name that leaves room for `.old`.
 const NAME_CHARS_MAX: usize = 59;
 

@@ -2,31 +2,29 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::call::{Call, PageRequest, Reply};
 use roundel_base::item::Value;
-use roundel_base::object::BucketName;
-use roundel_base::program::{Definition, Slot};
+use roundel_base::object::{BucketName, Object};
 use roundel_base::site::{CopyProblem, Share};
 use roundel_base::strong::PREFIX as STRONG_PREFIX;
 use roundel_proto::object::ObjectError;
 use roundel_service::Failure;
-use roundel_service::context::CallContext;
 use roundel_service::front::portable::{Portable, PortableSettings};
 use roundel_service::front::site::{OffSite, OffSiteState};
 use roundel_service::method::Args;
+use roundel_service::program::flag;
 use roundel_wire::jsonrpc::Code;
 
-use super::SETTINGS_FILE;
 use crate::Sites;
+use crate::definition::offer::Offer;
 use crate::definition::ring::Sharing;
 use crate::definition::{Definitions, Site};
-use crate::machine::collection::respond_with;
+use crate::machine::value::file_of;
 use crate::method::{is_everything, texts};
 use crate::state::Inventory;
-use crate::wire::{BUCKETS_MAX, Hello, Refusal, Request, STRONG_KEYS, reason, settings_share};
+use crate::wire::{BUCKETS_MAX, Hello, Refusal, reason};
 
 /// The list of buckets is reused for this many times as long as it took, within these bounds.
 const REUSE_FACTOR: u32 = 200;
@@ -37,10 +35,13 @@ const REUSE_TIME_MAX: Duration = Duration::from_secs(600);
 #[derive(Serialize, Deserialize)]
 pub(super) struct SettingsFile {
     pub(super) left_out: Vec<Share>,
+    /// The parts that had files or keys.
+    #[serde(default)]
+    pub(super) parts: Vec<Share>,
     pub(super) ring: PortableSettings,
 }
 
-fn all_keys() -> Share {
+pub(super) fn all_keys() -> Share {
     Share::Keys(String::new())
 }
 
@@ -49,7 +50,8 @@ impl Definitions {
     pub(crate) fn is_shared(&self, site: &Site, share: &Share) -> bool {
         let is_included = |Sharing { left_out, .. }: &Sharing| match share {
             Share::Bucket(bucket) => !left_out.contains(share) && !self.copied.contains_key(bucket),
-            Share::Keys(_) => *share == settings_share() || !left_out.contains(&all_keys()),
+            Share::Settings => true,
+            Share::Keys(_) | Share::StrongKeys => !left_out.contains(&all_keys()),
         };
         site.shares.contains(share) || site.sharing.as_ref().is_some_and(is_included)
     }
@@ -68,8 +70,8 @@ impl Inventory {
         let shared = (self.shares.iter()).filter(|(share, _)| sites.is_shared(site, share));
         let (keys, buckets): (Vec<_>, Vec<_>) = (shared.filter(|(share, _)| !is_filled(share)))
             .map(|(share, time_ms)| (share.clone(), sharing.time_ms.max(*time_ms)))
-            .partition(|(share, _)| matches!(share, Share::Keys(_)));
-        let settings = [(settings_share(), sharing.time_ms)].into_iter();
+            .partition(|(share, _)| share.bucket().is_none());
+        let settings = [(Share::Settings, sharing.time_ms)].into_iter();
         (settings
             .chain(buckets.into_iter().take(BUCKETS_MAX))
             .chain(keys))
@@ -80,16 +82,13 @@ impl Inventory {
     pub(crate) fn has_only_copies(&self, sites: &Definitions) -> bool {
         let is_copy = |(share, _): &(Share, u64)| match share {
             Share::Bucket(bucket) => sites.copied.contains_key(bucket),
-            Share::Keys(_) => false,
+            _ => false,
         };
         !sites.kept_rings.is_empty() && !self.shares.is_empty() && self.shares.iter().all(is_copy)
     }
 
     pub(crate) fn buckets(&self) -> impl Iterator<Item = &BucketName> {
-        self.shares.iter().filter_map(|(share, _)| match share {
-            Share::Bucket(bucket) => Some(bucket),
-            Share::Keys(_) => None,
-        })
+        self.shares.iter().filter_map(|(share, _)| share.bucket())
     }
 }
 
@@ -112,7 +111,7 @@ impl Sites<'_> {
 
     async fn list_shares(&self) -> Result<Vec<(Share, u64)>, Failure> {
         let (objects, mut shares) = (self.service.objects(), Vec::new());
-        for (share, prefix) in [("", ""), (STRONG_KEYS, STRONG_PREFIX)] {
+        for (share, prefix) in [(all_keys(), ""), (Share::StrongKeys, STRONG_PREFIX)] {
             let request = PageRequest {
                 prefix: prefix.to_owned(),
                 after: None,
@@ -123,7 +122,7 @@ impl Sites<'_> {
                 && (!items.is_empty() || next.is_some())
             {
                 // Keys have no date of creation, so they are not overdue before their first pass.
-                shares.push((Share::Keys(share.to_owned()), u64::MAX));
+                shares.push((share, u64::MAX));
             }
         }
         let mut buckets = objects.buckets().await?;
@@ -133,15 +132,19 @@ impl Sites<'_> {
         Ok(shares)
     }
 
-    /// Applies the parameters of `set_site` that concern the whole ring.
+    /// Applies the parameters of `set_site` that concern the whole ring. Returns the site's offer
+    /// if that may have changed.
     pub(crate) async fn set_sharing(
         &self,
         site: &mut Site,
         args: &Args<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<Option<Offer>, Failure> {
+        let mut changed = None;
         if is_everything(args, "unshare") {
             let reason = "this ring is not shared as a whole; see `roundel site list`";
-            site.sharing.take().ok_or_else(|| Failure::params(reason))?;
+            let sharing = site.sharing.take().ok_or_else(|| Failure::params(reason))?;
+            let offer = changed.insert(self.offer_or_new(&site.name));
+            (offer.left_out, offer.readable) = (sharing.left_out, Vec::new());
         }
         if is_everything(args, "share") && site.sharing.is_none() {
             self.refresh().await;
@@ -149,7 +152,7 @@ impl Sites<'_> {
             if self
                 .last_hello(site)
                 .is_some_and(|it| it.keeps_earlier_ring())
-                && !restore.is_some_and(|it| it.is_done())
+                && !restore.is_some_and(|it| it.is_done() && !it.only_keys)
             {
                 return Err(Failure::params(format!(
                     "site {0} keeps a copy of your earlier ring, which this one would replace; \
@@ -158,14 +161,26 @@ impl Sites<'_> {
                     site.name
                 )));
             }
+            let offer = changed.insert(self.offer_or_new(&site.name));
             site.sharing = Some(Sharing {
                 time_ms: self.service.write_time_ms().await,
-                left_out: Vec::new(),
+                left_out: std::mem::take(&mut offer.left_out),
             });
         }
-        let Some(names) = texts(args, "leave_out", BUCKETS_MAX)? else {
-            return Ok(());
-        };
+        if flag(args, "has_sheet")? {
+            let offer = changed.map_or_else(|| self.known_offer(site), Ok)?;
+            changed = Some(Offer {
+                has_sheet: true,
+                ..offer
+            });
+        }
+        if let Some(names) = texts(args, "leave_out", BUCKETS_MAX)? {
+            self.set_left_out(site, names).await?;
+        }
+        Ok(changed)
+    }
+
+    async fn set_left_out(&self, site: &mut Site, names: Vec<String>) -> Result<(), Failure> {
         let reason = "only a ring that is shared as a whole leaves something out; share it first";
         let sharing = (site.sharing.as_mut()).ok_or_else(|| Failure::params(reason))?;
         let known = std::mem::take(&mut sharing.left_out);
@@ -178,6 +193,15 @@ impl Sites<'_> {
             }
             site.shares.retain(|it| *it != share);
             sharing.left_out.push(share);
+        }
+        // Files from a bucket that is gone may be in others, and no list of buckets offers it.
+        for share in known.iter().filter(|it| it.bucket().is_some()) {
+            if !sharing.left_out.contains(share)
+                && sharing.left_out.len() < BUCKETS_MAX
+                && self.check_can_leave_out(share).await.is_err()
+            {
+                sharing.left_out.push(share.clone());
+            }
         }
         Ok(())
     }
@@ -199,39 +223,28 @@ impl Sites<'_> {
         }
     }
 
-    /// Returns the changes that keep what is left out at home when it is restored under another
-    /// name. `restores` has each share with its target.
-    pub(crate) fn leave_out_targets<'a>(
-        &self,
-        restores: impl Iterator<Item = (&'a Share, &'a Share)> + Clone,
-        context: &CallContext,
-    ) -> Result<Vec<(Slot, Option<Definition>)>, Failure> {
-        let sites = self.definitions();
-        let changed = sites.sites.values().filter_map(|known| {
-            let mut site = known.clone();
-            site.sharing.as_mut()?.extend_to(restores.clone());
-            (site != *known).then(|| self.site_change(&site, context))
-        });
-        changed.collect()
-    }
-
-    /// Answers a request for the settings.
-    pub(crate) async fn answer_settings(
-        &self,
-        site: &Site,
-        request: &Request,
-    ) -> Result<Bytes, Refusal> {
-        let sites = self.definitions();
+    /// Returns the file with the settings.
+    pub(crate) async fn settings_file(&self, site: &Site) -> Result<Object, Refusal> {
+        let (sites, mut parts) = (self.definitions(), Vec::new());
+        let unavailable = |error: Failure| Refusal::Unavailable(reason(&error.reason()));
+        self.refresh_inventory().await;
+        let offered = self.tables().inventory.offered(&sites, site);
+        for (share, _) in offered {
+            // The strong keys may have no quorum, which must not hold the settings back.
+            if !self.is_empty(&share, "").await.unwrap_or(false) {
+                parts.push(share);
+            }
+        }
         let is_shared = |bucket: &BucketName| sites.is_shared(site, &Share::Bucket(bucket.clone()));
         let has_scripts = sites.is_shared(site, &all_keys());
         let ring = Portable(self.service).export(&is_shared, has_scripts).await;
         let file = SettingsFile {
             left_out: (site.sharing.iter().flat_map(|it| it.left_out.clone())).collect(),
-            ring: ring.map_err(|error| Refusal::Unavailable(reason(&error.reason())))?,
+            parts,
+            ring: ring.map_err(unavailable)?,
         };
         let text = serde_json::to_vec(&file).expect("its maps have text keys");
-        let file = Some((SETTINGS_FILE, Value::Json(text.into())));
-        respond_with(file, request, self.service.write_time_ms().await)
+        Ok(file_of(&Value::Json(text.into()), None, 0))
     }
 
     /// Returns a site's latest hello, even if the link is down.

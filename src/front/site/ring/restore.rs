@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use roundel_base::access::{Caller, Scope};
-use roundel_base::id::Id;
-use roundel_base::object::{BLOCK_BYTES, BucketName};
+use roundel_base::object::BucketName;
 use roundel_base::rng::RngExt;
 use roundel_base::site::{CopyProblem, CopyStatus, Share};
 use roundel_service::Failure;
@@ -19,33 +18,31 @@ use roundel_service::method::Args;
 use roundel_service::program::flag;
 use roundel_wire::jsonrpc::Code;
 
-use super::offer::SettingsFile;
-use super::{SETTINGS_FILE, bucket_names};
+use super::offer::{SettingsFile, all_keys};
+use super::{bucket_names, left_out};
 use crate::Sites;
 use crate::copy::expected_files;
 use crate::definition::ring::{RESTORE_SLOT, RestorePart, RingRestore, Sharing, Stored, ring_slot};
 use crate::definition::{Site, SiteCopy};
-use crate::link::SiteLink;
+use crate::machine::copy::{Host, Restore, read_settings};
 use crate::method::EVERYTHING;
-use crate::wire::{BUCKETS_MAX, Chunk, Comparison, Hello, Origin, Request, settings_share};
-
-/// Bytes of the settings file: a program of the largest size, and the buckets.
-const SETTINGS_BYTES_MAX: u64 = 2 << 20;
+use crate::wire::{BUCKETS_MAX, Hello};
 
 fn is_held(status: &CopyStatus) -> bool {
     matches!(status.problem, Some(CopyProblem::Held(_)))
 }
 
 impl Sites<'_> {
-    /// Implements `restore_copy` for a whole ring. A restore that has not finished goes on.
+    /// Implements `restore_copy` for a whole ring, or for its keys and scripts. A restore that has
+    /// not finished goes on.
     pub(crate) async fn restore_ring(
         &self,
-        site: &Site,
+        (site, only_keys): (&Site, bool),
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
         let is_given = |name| args.raw(name).is_some_and(|value| !value.is_null());
-        if ["to", "old", "prefix", "as_of"].into_iter().any(is_given) {
+        if !only_keys && ["to", "old", "prefix", "as_of"].into_iter().any(is_given) {
             let reason = "a target, a prefix, a time and old files are for one bucket; name it";
             return Err(Failure::params(reason));
         }
@@ -56,14 +53,21 @@ impl Sites<'_> {
                 return Err(Failure::new(Code::NotFound, reason));
             }
             (Some(known), true) if !known.is_running() => None,
-            (Some(known), is_stopped) if !known.is_done() => Some(RingRestore {
-                is_stopped,
-                ..known.clone()
-            }),
-            _ => Some(
-                self.new_restore(site, args.switch("before_change")?)
-                    .await?,
-            ),
+            (Some(known), false) if !known.is_done() && only_keys && !known.only_keys => {
+                return Err(Failure::params(format!(
+                    "the restore of everything brings the keys and scripts too; let it finish with \
+                     `roundel site restore {name}`"
+                )));
+            }
+            (Some(known), is_stopped)
+                if !known.is_done() && (stops || known.only_keys == only_keys) =>
+            {
+                Some(RingRestore {
+                    is_stopped,
+                    ..known.clone()
+                })
+            }
+            _ => Some(self.new_restore((site, only_keys), args).await?),
         };
         let parts = restore.iter().flat_map(|it| &it.parts);
         let mut changes =
@@ -77,14 +81,19 @@ impl Sites<'_> {
         for part in sites.parts(name, true).filter(|_| stops) {
             self.release_copy(part, context).await;
         }
-        Ok(json!({"site": name, "share": EVERYTHING, "bucket": null}))
+        Ok(
+            json!({"site": name, "share": if only_keys { "keys:" } else { EVERYTHING },
+            "bucket": null}),
+        )
     }
 
     async fn new_restore(
         &self,
-        site: &Site,
-        before_change: Option<bool>,
+        (site, only_keys): (&Site, bool),
+        args: &Args<'_>,
     ) -> Result<RingRestore, Failure> {
+        let as_of_ms = self.service.histories().time(args, "as_of").await?;
+        let before_change = args.switch("before_change")?.or(only_keys.then_some(false));
         self.refresh().await;
         let name = &site.name;
         let keeper = self.current_hello(site).ok_or_else(|| self.no_link(site))?;
@@ -97,23 +106,22 @@ impl Sites<'_> {
                  that with --before-change, or the latest one with --latest",
             ));
         }
-        let mut parts = self
-            .choose_parts(&keeper, before_change == Some(true))
-            .await?;
+        self.check_unlocked(site, &keeper)?;
+        let mut parts = match only_keys {
+            true => key_parts(&keeper, as_of_ms.is_some()),
+            false => {
+                self.choose_parts(&keeper, before_change == Some(true))
+                    .await?
+            }
+        };
         let is_earlier = keeper.keeps_earlier_ring();
-        if parts.is_empty() && !is_earlier {
+        if parts.is_empty() && !is_earlier && !only_keys {
             return Err(Failure::params(
                 "this ring has every bucket that the copy has; restore a single bucket into a new \
                  one to get an earlier day",
             ));
         }
-        parts.push(RestorePart {
-            share: settings_share(),
-            bucket: None,
-            is_before_hold: false,
-            is_done: false,
-            missing: 0,
-        });
+        parts.push(RestorePart::new(Share::Settings));
         let time_ms = self.service.write_time_ms().await;
         Ok(RingRestore {
             site: name.clone(),
@@ -123,6 +131,10 @@ impl Sites<'_> {
             is_stopped: false,
             parts,
             note: None,
+            only_keys,
+            as_of_ms,
+            skipped_keys: Vec::new(),
+            absent: Vec::new(),
         })
     }
 
@@ -137,7 +149,7 @@ impl Sites<'_> {
         taken.extend(keeper.copies.iter().map(|(share, _)| share.clone()));
         let mut parts = Vec::new();
         for (share, status) in &keeper.copies {
-            if *share == settings_share() || expected_files(status) == 0 {
+            if *share == Share::Settings || is_known_empty(status) {
                 continue;
             }
             let is_free = match share {
@@ -156,15 +168,14 @@ impl Sites<'_> {
             };
             let is_before_hold = is_before_hold && is_held(status);
             parts.push(RestorePart {
-                share: share.clone(),
                 bucket,
                 is_before_hold,
-                is_done: false,
                 missing: if is_before_hold {
                     0
                 } else {
                     expected_files(status)
                 },
+                ..latest_part(share, status)
             });
         }
         Ok(parts)
@@ -173,11 +184,14 @@ impl Sites<'_> {
     /// Runs the last part of a restore: applies the settings, and offers a new ring to the site.
     pub(crate) async fn finish_restore(
         &self,
-        link: &SiteLink,
+        (host, settings): (&dyn Host, &Restore),
         last: &SiteCopy,
     ) -> Result<(), Failure> {
         let (name, context) = (&last.site, &Caller::Site(Scope::Admin).into());
-        let file = fetch_settings(link).await?;
+        let read = read_settings(host, settings, last.origin.when()).await;
+        let reason = "the settings could not be fetched";
+        let text = read.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
+        let file = text.and_then(|text| serde_json::from_slice::<SettingsFile>(&text).ok());
         let Some(mut restore) = self.definitions().ring_restores.get(name).cloned() else {
             return Ok(());
         };
@@ -189,7 +203,13 @@ impl Sites<'_> {
                 _ => None,
             });
         let names: BTreeMap<BucketName, BucketName> = names.collect();
+        restore.absent = absent_parts(&restore, file.as_ref());
         restore.note = match &file {
+            Some(file) if restore.only_keys => {
+                Portable(self.service)
+                    .import_scripts(&file.ring, context)
+                    .await?
+            }
             Some(file) => {
                 Portable(self.service)
                     .import(&file.ring, &names, restore.is_earlier, context)
@@ -206,12 +226,18 @@ impl Sites<'_> {
             return Ok(());
         }
         let mut changes = Vec::new();
-        if let Some(file) = file.filter(|_| restore.is_earlier && site.sharing.is_none()) {
+        if let Some(file) =
+            file.filter(|_| restore.is_earlier && !restore.only_keys && site.sharing.is_none())
+        {
             let mut sharing = Sharing {
                 time_ms: self.service.write_time_ms().await,
                 left_out: file.left_out.into_iter().take(BUCKETS_MAX).collect(),
             };
-            sharing.extend_to(restore.parts.iter().map(|it| (&it.share, it.target())));
+            left_out::extend(
+                &mut sharing.left_out,
+                restore.parts.iter().map(|it| (&it.share, it.target())),
+            );
+            changes.extend(self.offer_change(self.offer_or_new(name), context)?);
             site.sharing = Some(sharing);
             changes.push(self.site_change(&site, context)?);
         }
@@ -220,39 +246,38 @@ impl Sites<'_> {
     }
 }
 
-/// Reads the settings from the keeper. Returns `None` if it has none, or none that can be parsed.
-async fn fetch_settings(link: &SiteLink) -> Result<Option<SettingsFile>, Failure> {
-    let origin = || Origin::Copy(settings_share());
-    let ask = async |request| {
-        let reason = "the settings could not be fetched";
-        (link.request(request).await).map_err(|_| Failure::new(Code::Unavailable, reason))
-    };
-    let list = ask(Request::Compare {
-        origin: origin(),
-        after: None,
-        until: None,
-        digest: Id::ZERO,
-    });
-    let heads = Comparison::decode(&list.await?).and_then(|it| it.heads);
-    let mut heads = heads.into_iter().flatten();
-    let Some(head) = heads.find(|it| it.key == SETTINGS_FILE && it.size <= SETTINGS_BYTES_MAX)
-    else {
-        return Ok(None);
-    };
-    let mut text = Vec::new();
-    for offset in (0..head.size).step_by(BLOCK_BYTES) {
-        let chunk = ask(Request::Read {
-            origin: origin(),
-            key: head.key.clone(),
-            etag: Some(head.etag.clone()),
-            offset,
-            length: BLOCK_BYTES as u32,
-        });
-        text.extend(
-            Chunk::decode(chunk.await?)
-                .map(|it| it.bytes)
-                .unwrap_or_default(),
-        );
+/// Returns whether a complete pass has found that a part has nothing.
+fn is_known_empty(status: &CopyStatus) -> bool {
+    status.whole_at.is_some() && expected_files(status) == 0
+}
+
+fn latest_part(share: &Share, status: &CopyStatus) -> RestorePart {
+    RestorePart {
+        missing: expected_files(status),
+        // The keeper may not even know what it lacks.
+        is_lacking: status.whole_at.is_none() && status.lacking == 0,
+        ..RestorePart::new(share.clone())
     }
-    Ok(serde_json::from_slice(&text).ok())
+}
+
+fn key_parts(keeper: &Hello, is_earlier_state: bool) -> Vec<RestorePart> {
+    let part = |share: &Share| match keeper.copy(share)? {
+        _ if is_earlier_state => Some(RestorePart::new(share.clone())),
+        status => (!is_known_empty(status)).then(|| latest_part(share, status)),
+    };
+    Vec::from_iter([all_keys(), Share::StrongKeys].iter().filter_map(part))
+}
+
+/// Returns the parts that the source had, and that the restore of an earlier ring has not seen.
+fn absent_parts(restore: &RingRestore, settings: Option<&SettingsFile>) -> Vec<Share> {
+    let Some(settings) = settings else {
+        return vec![Share::Settings];
+    };
+    let is_wanted = |share: &&Share| match restore.only_keys {
+        true => share.bucket().is_none(),
+        false => restore.is_earlier,
+    };
+    let is_absent = |share: &&Share| restore.parts.iter().all(|it| it.share != **share);
+    let absent = settings.parts.iter().filter(is_wanted).filter(is_absent);
+    absent.take(BUCKETS_MAX).cloned().collect()
 }

@@ -6,32 +6,31 @@ use roundel_base::site::{CopyProblem, CopyStatus, Share};
 
 use crate::definition::SiteCopy;
 use crate::method::EVERYTHING;
-use crate::problem::{CopyName, SiteProblem, missing_files, own_problem, remote_ring_problem};
+use crate::problem::{CopyName, SiteProblem, own_problem, remote_ring_problem};
 use crate::report::{INCOMPLETE_TIME_MAX, SiteView, extend, incomplete};
-use crate::wire::{SETTINGS, STRONG_KEYS, settings_share};
 
 /// One part, as this board knows it.
-struct PartStatus<'a> {
-    share: Share,
-    status: CopyStatus,
+pub(super) struct PartStatus<'a> {
+    pub(super) share: Share,
+    pub(super) status: CopyStatus,
     /// The time from which it should become complete, in milliseconds since 1970.
     since_ms: u64,
     /// Its definition, unless the site makes it.
-    copy: Option<&'a SiteCopy>,
+    pub(super) copy: Option<&'a SiteCopy>,
 }
 
 /// Returns the name of a part for the owner.
-fn title(share: &Share) -> String {
+pub(super) fn title(share: &Share) -> String {
     match share {
-        Share::Keys(prefix) if prefix == SETTINGS => "settings".to_owned(),
-        Share::Keys(prefix) if prefix == STRONG_KEYS => "strong keys".to_owned(),
+        Share::Settings => "settings".to_owned(),
+        Share::StrongKeys => "strong keys".to_owned(),
         Share::Keys(prefix) if prefix.is_empty() => "keys".to_owned(),
         share => share.to_string(),
     }
 }
 
 impl PartStatus<'_> {
-    fn is_held(&self) -> bool {
+    pub(super) fn is_held(&self) -> bool {
         matches!(self.status.problem, Some(CopyProblem::Held(_)))
     }
 
@@ -41,7 +40,7 @@ impl PartStatus<'_> {
             self.status.problem,
             Some(CopyProblem::OtherRing | CopyProblem::NotShared)
         );
-        is_stop && self.share == settings_share()
+        is_stop && self.share == Share::Settings
     }
 }
 
@@ -93,7 +92,7 @@ impl SiteView<'_> {
             .and_then(|(it, hello)| it.obstacle(hello));
         let parts = self.sites.parts(&self.site.name, is_restore).map(|copy| {
             let (share, mut status) = (copy.origin.share().clone(), self.status(copy));
-            if share == settings_share() && obstacle.is_some() {
+            if share == Share::Settings && obstacle.is_some() {
                 status.problem = obstacle.clone();
             }
             PartStatus {
@@ -177,8 +176,9 @@ impl SiteView<'_> {
         let is_earlier = parts
             .iter()
             .any(|it| it.status.problem == Some(CopyProblem::OtherRing));
-        let mut row = self.status_row(&settings_share(), &total(parts), problem, is_inbound);
+        let mut row = self.status_row(&Share::Settings, &total(parts), problem, is_inbound);
         let more = json!({"share": EVERYTHING, "held": !held.is_empty(), "held_parts": held,
+            "parts": self.part_rows(parts),
             "earlier_ring": is_earlier, "waiting_parts": names(|it| it.status.whole_at.is_none())});
         extend(&mut row, more);
         row
@@ -198,23 +198,11 @@ impl SiteView<'_> {
         });
         let restore = self.sites.ring_restores.get(name).map(|restore| {
             let mut row = self.ring_row(&self.own_parts(true), true);
-            let lacking = restore
-                .parts
-                .iter()
-                .filter(|it| it.is_done && it.missing > 0);
-            let missing = lacking
-                .clone()
-                .map(|it| it.missing)
-                .fold(0, u64::saturating_add);
-            if missing > 0 && row["problem"].is_null() {
-                let titles = Vec::from_iter(lacking.map(|it| title(&it.share))).join(", ");
-                row["problem"] = format!("{titles}: {}", missing_files(missing)).into();
-            }
+            self.add_findings(&mut row, restore);
             let beside = restore.parts.iter().filter_map(|it| it.bucket.as_ref());
             let more = json!({"restore": true, "done": restore.is_done(), "waiting_parts": [],
                 "stopped": restore.is_stopped, "note": restore.note,
-                "beside": Vec::from_iter(beside),
-                "missing": missing});
+                "beside": Vec::from_iter(beside), "only_keys": restore.only_keys});
             extend(&mut row, more);
             row
         });
@@ -233,7 +221,7 @@ impl SiteView<'_> {
             row
         });
         json!({"shares_ring": self.site.sharing.is_some(),
-            "left_out": self.site.sharing.as_ref().map_or(&[][..], |it| &it.left_out),
+            "left_out": self.sites.left_out(self.site), "encryption": self.encryption_row(),
             "offers_ring": hello.is_some_and(|it| it.offers_ring()),
             "ring_copy": kept, "ring_restore": restore, "remote_ring_copy": remote})
     }
@@ -267,7 +255,8 @@ impl SiteView<'_> {
                 &restoring,
                 CopyName::Restore(format!("{EVERYTHING} restore")),
             ),
-            self.problems_of(&remote, CopyName::Remote(settings_share())),
+            self.problems_of(&remote, CopyName::Remote(Share::Settings)),
+            self.encryption_problems(),
         ]
         .concat()
     }

@@ -26,80 +26,86 @@ const ETAG_BYTES_MAX: usize = 40;
 /// Bytes of the longest checksum.
 const DIGEST_BYTES_MAX: usize = 32;
 
-/// The reserved prefix of keys for a ring's settings. Offering it offers the whole ring.
-pub(crate) const SETTINGS: &str = "\u{1}settings";
-/// The reserved prefix that stands for the strong keys without a lease.
-pub(crate) const STRONG_KEYS: &str = "\u{1}strong keys";
-/// In place of a time, selects the state before the change that has caused a hold.
-pub(crate) const BEFORE_HOLD_MS: u64 = u64::MAX;
-
-pub(crate) fn settings_share() -> Share {
-    Share::Keys(SETTINGS.to_owned())
-}
-
-/// Returns whether a share exists only as a part of a whole ring.
-pub(crate) fn is_reserved(share: &Share) -> bool {
-    matches!(share, Share::Keys(prefix) if [SETTINGS, STRONG_KEYS].contains(&prefix.as_str()))
-}
-
 /// The objects that a request concerns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
-    /// A share of the receiver.
+    /// A share of the receiver, as it is.
     Share(Share),
+    /// The objects of that share's encrypted form.
+    Encrypted(Share),
     /// The receiver's copy of this share of the sender.
     Copy(Share),
     /// The removed and replaced objects of that copy.
     Old(Share),
-    /// A part of that copy, or an earlier state of it. It is sent only with a time.
+    /// A part of that copy, or an earlier state of it.
     Part {
         /// The share.
         share: Share,
-        /// The keys begin with this; may be empty.
+        /// The keys begin with this; may be empty. It only bounds the sender's comparisons.
         prefix: String,
-        /// The state is that of the last complete pass before this time, in milliseconds since
-        /// 1970. A comparison then has the time of that pass in place of the clock.
-        time_ms: Option<u64>,
+        /// The state.
+        when: When,
     },
 }
 
+/// A state of a copy. Times are in milliseconds since 1970. A comparison of an earlier state has
+/// that state's time in place of the clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum When {
+    /// The present one.
+    Latest,
+    /// That of the last complete pass before this time.
+    Complete(u64),
+    /// Whatever is left of the state at this time.
+    Partial(u64),
+    /// That before the change which has caused a hold.
+    BeforeHold,
+}
+
 impl Origin {
-    /// Precedes the prefix of a part whose state may have expired in part.
-    pub const PARTIAL: char = '\u{1}';
-
-    /// Returns whether the prefix has that mark.
-    pub fn is_partial(&self) -> bool {
-        matches!(self, Origin::Part { prefix, .. } if prefix.starts_with(Self::PARTIAL))
-    }
-
     /// Returns the share that the objects come from.
     pub fn share(&self) -> &Share {
         let (Origin::Share(share)
+        | Origin::Encrypted(share)
         | Origin::Copy(share)
         | Origin::Old(share)
         | Origin::Part { share, .. }) = self;
         share
     }
 
-    /// Returns the prefix of the wanted keys, and the time of the wanted state.
-    pub fn part(&self) -> (&str, Option<u64>) {
+    /// Returns the prefix of the wanted keys.
+    pub fn prefix(&self) -> &str {
         match self {
-            Origin::Part {
-                prefix, time_ms, ..
-            } => (prefix.trim_start_matches(Self::PARTIAL), *time_ms),
-            _ => ("", None),
+            Origin::Part { prefix, .. } => prefix,
+            _ => "",
         }
     }
 
-    /// Returns the origin to send. A prefix only bounds comparisons, which every site understands.
+    /// Returns the wanted state.
+    pub fn when(&self) -> When {
+        match self {
+            Origin::Part { when, .. } => *when,
+            _ => When::Latest,
+        }
+    }
+
+    /// Returns the origin to send. The prefix stays at home, since it is a part of a name.
     pub fn sent(&self) -> Origin {
         match self {
-            Origin::Part {
-                share,
-                time_ms: None,
-                ..
-            } => Origin::Copy(share.clone()),
+            Origin::Part { share, when, .. } => Origin::at(share.clone(), *when),
             other => other.clone(),
+        }
+    }
+
+    /// Returns one state of a whole copy.
+    pub fn at(share: Share, when: When) -> Origin {
+        match when {
+            When::Latest => Origin::Copy(share),
+            when => Origin::Part {
+                share,
+                prefix: String::new(),
+                when,
+            },
         }
     }
 }
@@ -148,7 +154,7 @@ impl Head {
 }
 
 /// The response to a comparison of a range.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Comparison {
     /// The sender's clock, in milliseconds since 1970.
     pub now_ms: u64,
@@ -156,6 +162,14 @@ pub struct Comparison {
     pub heads: Option<Vec<Head>>,
     /// More objects follow within the range.
     pub has_more: bool,
+    /// The bucket is public.
+    pub is_public: bool,
+    /// The source may lack recent writes.
+    pub is_stale: bool,
+    /// A pack or an index of restic is too new to be listed.
+    pub is_repacking: bool,
+    /// The milliseconds since the sender began to make this list.
+    pub age_ms: u64,
 }
 
 impl Comparison {
@@ -163,32 +177,6 @@ impl Comparison {
     pub fn encode(&self) -> Bytes {
         let bytes = postcard::to_vec(self);
         bytes.expect("postcard can encode a comparison").into()
-    }
-
-    /// Appends to an encoded response that its bucket is public.
-    pub fn mark_public(encoded: &[u8]) -> Bytes {
-        [encoded, &[1]].concat().into()
-    }
-
-    /// Appends that the source may lack recent writes, in place of [`Comparison::mark_public`].
-    pub fn mark_stale(encoded: &[u8], is_public: bool) -> Bytes {
-        [encoded, &[is_public.into(), 1]].concat().into()
-    }
-
-    /// Returns whether an encoded response says that.
-    pub fn is_stale(encoded: &[u8]) -> bool {
-        matches!(
-            postcard::take_from_bytes::<Comparison>(encoded),
-            Ok((_, [_, 1, ..]))
-        )
-    }
-
-    /// Returns whether an encoded response says that its bucket is public.
-    pub fn is_public(encoded: &[u8]) -> bool {
-        matches!(
-            postcard::take_from_bytes::<Comparison>(encoded),
-            Ok((_, [1, ..]))
-        )
     }
 
     /// Decodes a response. Returns `None` if it is malformed, its keys are not ascending, or it is

@@ -15,8 +15,7 @@ use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use copy::{BEFORE_HOLD_MS, SETTINGS, STRONG_KEYS, is_reserved, settings_share};
-pub use copy::{Chunk, Comparison, Description, Head, Origin};
+pub use copy::{Chunk, Comparison, Description, Head, Origin, When};
 pub use copy::{DESCRIPTION_BYTES_MAX, HEADS_BYTES_MAX, HEADS_MAX, HEADS_MIN};
 pub use invitation::{Address, AddressError, Invitation, InvitationError};
 
@@ -24,14 +23,16 @@ use roundel_base::access::Scope;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::ClusterId;
-use roundel_base::object::BLOCK_BYTES;
 use roundel_base::site::{self, CopyProblem, CopyStatus, Share};
+use roundel_offsite::{KeyFile, READ_BYTES_MAX};
 use roundel_wire::frame::{self, FrameError, HEADER_BYTES};
 
 /// The ALPN protocol of a link (RFC 7301).
-pub const ALPN: &[u8] = b"roundel-site/1";
-/// The version of this protocol that a [`Hello`] must list.
-pub const VERSION: u8 = 3;
+pub const ALPN: &[u8] = b"roundel-site/2";
+/// The version that a [`Hello`] of this protocol lists.
+pub const VERSION: u8 = 5;
+/// The key files that a keeper stores: the first, and the newest.
+pub(crate) const KEPT_KEYS_MAX: usize = 3;
 /// Buckets of a ring that a site keeps.
 pub(crate) const BUCKETS_MAX: usize = 400;
 /// Parts of that copy: its buckets, its keys and settings, and the copies that it has taken over.
@@ -51,18 +52,18 @@ pub const GREETING_BYTES_MAX: usize = 2 * 1_024;
 /// Bytes of the content of a piece or a shout.
 pub const PIECE_BYTES_MAX: usize = 16 * 1_024;
 /// Bytes of the payload of a hello.
-const HELLO_BYTES_MAX: usize = 160 * 1_024;
+const HELLO_BYTES_MAX: usize = 256 * 1_024;
 /// Bytes of the payload of any other frame but a request.
 const PAYLOAD_BYTES_MAX: usize = 48 * 1_024;
 /// Bytes of a reason, or of a key, that one side reports to the other.
 pub const REASON_BYTES_MAX: usize = 1_024;
 
 const UNSUPPORTED: u8 = 0x1f;
-const HELLO: u8 = 0x30;
+pub(crate) const HELLO: u8 = 0x30;
 const GREETING: u8 = 0x31;
 const PING: u8 = 0x32;
 const PONG: u8 = 0x33;
-const REQUEST: u8 = 0x34;
+pub(crate) const REQUEST: u8 = 0x34;
 const PIECE: u8 = 0x35;
 const FAILED: u8 = 0x36;
 const CALLED: u8 = 0x37;
@@ -123,6 +124,34 @@ pub struct Hello {
     pub copies: Vec<(Share, CopyStatus)>,
     /// The id of the council that the sender belongs to, or has asked to join.
     pub council: Option<Id>,
+    /// Changes when the sender's owner wants the receiver to update its copies now.
+    #[serde(default)]
+    pub requested: u64,
+    /// See [`Encryption`].
+    #[serde(default)]
+    pub encryption: Encryption,
+}
+
+/// What a hello says about the encryption of whole rings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Encryption {
+    /// The key of the sender's ring. Until it is there, nothing of that ring is copied.
+    pub key_file: Option<KeyFile>,
+    /// The sender's shares that are offered as they are. All others are encrypted.
+    pub readable_shares: Vec<Share>,
+    /// The key files of the receiver's ring that the sender stores, oldest first.
+    pub kept_keys: Vec<KeyFile>,
+    /// The parts of the sender's copy that are not encrypted, or not yet all of their files.
+    pub readable_copies: Vec<Share>,
+}
+
+impl Encryption {
+    fn is_valid(&self) -> bool {
+        (self.key_file.iter().chain(&self.kept_keys)).all(KeyFile::is_valid)
+            && self.kept_keys.len() <= KEPT_KEYS_MAX
+            && self.readable_shares.len() <= site::SHARES_MAX + PARTS_MAX
+            && self.readable_copies.len() <= PARTS_MAX
+    }
 }
 
 impl Hello {
@@ -142,7 +171,12 @@ impl Hello {
 
     /// Returns whether the sender lets the receiver copy its whole ring.
     pub(crate) fn offers_ring(&self) -> bool {
-        self.shares.contains(&settings_share())
+        self.shares.contains(&Share::Settings)
+    }
+
+    /// Returns whether it also says in which form.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.offers_ring() && (!self.can_encrypt() || self.encryption.key_file.is_some())
     }
 
     /// Returns the status of the sender's copy of a share.
@@ -153,12 +187,17 @@ impl Hello {
 
     /// Returns whether the sender keeps a copy of the receiver's whole ring.
     pub(crate) fn keeps_ring(&self) -> bool {
-        self.copy(&settings_share()).is_some()
+        self.copy(&Share::Settings).is_some()
+    }
+
+    /// Returns whether that copy has a part only in its encrypted form.
+    pub(crate) fn keeps_encrypted(&self, share: &Share) -> bool {
+        self.keeps_ring() && self.can_encrypt() && !self.encryption.readable_copies.contains(share)
     }
 
     /// Returns whether that copy is of a ring that the receiver has replaced.
     pub(crate) fn keeps_earlier_ring(&self) -> bool {
-        let settings = self.copy(&settings_share());
+        let settings = self.copy(&Share::Settings);
         settings.is_some_and(|it| it.problem == Some(CopyProblem::OtherRing))
     }
 
@@ -178,6 +217,7 @@ impl Hello {
             && self.copies.len() <= site::COPIES_MAX + PARTS_MAX
             && self.copies.iter().all(is_short)
             && self.rate_kib >= site::RATE_KIB_MIN
+            && self.encryption.is_valid()
     }
 }
 
@@ -213,7 +253,7 @@ pub enum Request {
         etag: Option<String>,
         /// The position of the first byte.
         offset: u64,
-        /// The largest number of bytes; at most one block.
+        /// The largest number of bytes; at most [`READ_BYTES_MAX`].
         length: u32,
     },
 }
@@ -222,6 +262,14 @@ impl Request {
     /// Returns whether the request belongs to a copy, so that its response is paced.
     pub fn is_bulk(&self) -> bool {
         !matches!(self, Request::Call { .. })
+    }
+
+    /// Returns the objects that the request of a copy concerns.
+    pub fn origin(&self) -> Option<&Origin> {
+        match self {
+            Request::Call { .. } => None,
+            Request::Compare { origin, .. } | Request::Read { origin, .. } => Some(origin),
+        }
     }
 
     /// Returns the size limit of the response.
@@ -240,7 +288,7 @@ impl Request {
             Request::Compare { after, until, .. } => after.iter().chain(until).all(is_key),
             Request::Read {
                 key, etag, length, ..
-            } => is_key(key) && etag.iter().all(is_key) && *length as usize <= BLOCK_BYTES,
+            } => is_key(key) && etag.iter().all(is_key) && u64::from(*length) <= READ_BYTES_MAX,
         }
     }
 }
@@ -262,6 +310,13 @@ pub enum Refusal {
     Unavailable(String),
     /// The link has ended.
     Closed,
+    /// The inventory of an encrypted share is not finished. The next comparison continues it.
+    Preparing {
+        /// The new files that it has so far.
+        objects: u64,
+        /// The bytes of those, and of the one that is being read.
+        bytes: u64,
+    },
 }
 
 /// A message on a link.
@@ -342,6 +397,13 @@ impl Message {
     /// # Errors
     /// Any [`MessageError`]. A frame that is too large is refused by its header.
     pub fn take(buffer: &mut BytesMut) -> Result<Option<Message>, MessageError> {
+        Message::take_with(buffer, Message::decode)
+    }
+
+    pub(crate) fn take_with(
+        buffer: &mut BytesMut,
+        decode: fn(u8, &[u8]) -> Option<Message>,
+    ) -> Result<Option<Message>, MessageError> {
         let bytes_max = |kind| match kind {
             HELLO => HELLO_BYTES_MAX,
             _ => PAYLOAD_BYTES_MAX,
@@ -355,11 +417,11 @@ impl Message {
         let Some(frame) = frame::take(buffer)? else {
             return Ok(None);
         };
-        let message = Message::decode(frame.kind, &frame.payload).filter(Message::is_valid);
+        let message = decode(frame.kind, &frame.payload).filter(Message::is_valid);
         message.map(Some).ok_or(MessageError::Payload(frame.kind))
     }
 
-    fn decode(kind: u8, payload: &[u8]) -> Option<Message> {
+    pub(crate) fn decode(kind: u8, payload: &[u8]) -> Option<Message> {
         match kind {
             GREETING => decode(payload).map(Message::Greeting),
             VERDICT => decode(payload).map(Message::Verdict),
@@ -402,13 +464,13 @@ pub fn reason(error: &impl ToString) -> String {
     text.chars().take(REASON_BYTES_MAX / 4).collect()
 }
 
-fn encode(kind: u8, payload: &impl Serialize) -> Bytes {
+pub(crate) fn encode(kind: u8, payload: &impl Serialize) -> Bytes {
     let buffer = postcard::serialize_with_flavor(payload, vec![0; HEADER_BYTES]);
     frame::finish(kind, buffer.expect("postcard can encode every message"))
 }
 
 /// Decodes a payload. Bytes after it are ignored, so that a later release can add fields.
-fn decode<T: DeserializeOwned>(payload: &[u8]) -> Option<T> {
+pub(crate) fn decode<T: DeserializeOwned>(payload: &[u8]) -> Option<T> {
     postcard::from_bytes(payload).ok()
 }
 

@@ -120,6 +120,11 @@ proptest! {
             ticket_key: Some(id),
             copies: vec![(share, CopyStatus { bytes: offset, ..CopyStatus::default() })],
             council: Some(Id::of(&bytes)),
+            requested: offset,
+            encryption: Encryption {
+                readable_shares: vec![Share::Settings, Share::StrongKeys],
+                ..Encryption::default()
+            },
         };
         let (key, after) = (text.clone(), Some(text.clone()));
         let requests = [
@@ -164,7 +169,7 @@ fn largest_hello_of_a_whole_ring_fits_into_a_frame() {
         problem: Some(CopyProblem::Object("ä".repeat(REASON_BYTES_MAX / 2))),
     };
     let shares = (1..PARTS_MAX + site::SHARES_MAX).map(share);
-    let shares = Vec::from_iter([settings_share()].into_iter().chain(shares));
+    let shares = Vec::from_iter([Share::Settings].into_iter().chain(shares));
     let mut hello = Hello {
         versions: vec![VERSION],
         ring: ClusterId([1; 16]),
@@ -179,6 +184,8 @@ fn largest_hello_of_a_whole_ring_fits_into_a_frame() {
         serves: false,
         ticket_key: None,
         council: None,
+        requested: 0,
+        encryption: Default::default(),
     };
     hello.shorten_reasons();
     let message = Message::Hello(Box::new(hello));

@@ -19,6 +19,7 @@ use roundel_base::item::{Key, Value};
 use roundel_base::limit;
 use roundel_base::object::history::{Entry, Head, LOG, VersionId, entry_key};
 use roundel_base::object::{Hold, Metadata, ObjectName, Stored, key};
+use roundel_base::site::mark_left_out;
 use roundel_base::version::Version;
 
 /// The most files that [`Objects::contents`] lists.
@@ -50,6 +51,8 @@ pub struct Relocation<'a> {
     pub is_move: bool,
     /// The time of the writes, in milliseconds since 1970.
     pub time_ms: u64,
+    /// The source's bucket is left out of an off-site copy, and so the copies must be.
+    pub is_left_out: bool,
 }
 
 /// A file that was copied, with the write that was its content and the version of the copy.
@@ -97,7 +100,11 @@ impl<R: Ring> Objects<R> {
     /// Copies or moves. A file that cannot be copied stays where it is.
     pub async fn relocate(&self, relocation: Relocation<'_>) -> Changes {
         let Relocation {
-            from, to, time_ms, ..
+            from,
+            to,
+            time_ms,
+            is_left_out,
+            ..
         } = relocation;
         let join = |base: &ObjectName, rest: &str| {
             ObjectName::new(base.bucket().clone(), &format!("{}{rest}", base.key())).ok()
@@ -107,7 +114,7 @@ impl<R: Ring> Objects<R> {
             .iter()
             .filter_map(|it| join(from, it).zip(join(to, it)));
         let mut changes = Changes::default();
-        let copy = |objects: Self, from, to| objects.copy_current(from, to, time_ms);
+        let copy = |objects: Self, from, to| objects.copy_current(from, to, time_ms, is_left_out);
         let copies = self.for_each(pairs, &mut changes, copy).await;
         let written = copies
             .iter()
@@ -162,6 +169,7 @@ impl<R: Ring> Objects<R> {
         from: ObjectName,
         to: ObjectName,
         time_ms: u64,
+        is_left_out: bool,
     ) -> Result<Option<Copied>, ObjectError> {
         let hold = self.hold(Vec::new(), None).await?;
         let current = self.current(&from).await?;
@@ -170,6 +178,10 @@ impl<R: Ring> Objects<R> {
             return Ok(None);
         };
         object.set_copy_time(time_ms);
+        if is_left_out {
+            mark_left_out(&mut object.metadata, from.bucket().as_str());
+            crate::object::check_metadata(&object.metadata)?;
+        }
         let version = self
             .commit(&to, object, Some(hold), &Condition::None)
             .await?

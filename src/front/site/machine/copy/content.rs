@@ -17,11 +17,11 @@ use roundel_proto::object::detector::name::Restic;
 use roundel_proto::object::history::{Selector, View};
 use roundel_proto::object::{Condition, ListRequest, ObjectError, Ring, Source};
 
-use super::compare::Wanted;
+use super::compare::{Wanted, is_encrypted_form};
 use super::old::name_in;
-use super::past::cost;
+use super::past::{cost, file_bytes};
 use super::{Pass, Stop};
-use crate::machine::collection::head_of;
+use crate::machine::collection::{etag_of, head_of};
 use crate::wire::{HEADS_MAX, Head};
 
 /// Contents that a survey remembers, at about 16 bytes each. Further ones count each time.
@@ -38,6 +38,9 @@ type Donor = (ObjectName, Option<Selector>);
 #[derive(Default)]
 pub(super) struct Survey {
     pub(super) cost: u64,
+    /// The cost of the plain files in encrypted buckets that may still be left out of `cost`.
+    exempt: u64,
+    is_encrypted: bool,
     counted: BTreeSet<u64>,
     /// The contents of the lacking objects, and where each is.
     donors: BTreeMap<Content, Option<Donor>>,
@@ -67,6 +70,9 @@ impl Survey {
                 *donor = name_in(bucket, &head.key).ok().map(|name| (name, version));
             }
         }
+        if self.is_encrypted && !is_encrypted_form(&head.key) && cost <= self.exempt {
+            (self.exempt, cost) = (self.exempt - cost, 0);
+        }
         self.cost = self.cost.saturating_add(cost);
     }
 }
@@ -81,9 +87,11 @@ impl<R: Ring> Pass<'_, R> {
         let contents = wanted.iter().filter_map(|it| wanted_content(&it.head));
         let mut survey = Survey {
             donors: contents.map(|content| (content, None)).collect(),
+            exempt: self.plan.rules.as_ref().map_or(0, |it| it.max_bytes),
             ..Survey::default()
         };
         for bucket in buckets {
+            survey.is_encrypted = self.host.is_encrypted(bucket);
             self.survey_bucket(bucket, &mut survey).await?;
             // The fetch counts this copy's own unfinished object.
             if self.plan.target != Share::Bucket(bucket.clone()) {
@@ -175,14 +183,18 @@ impl<R: Ring> Pass<'_, R> {
             Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket | ObjectError::History(_)) => {
                 Ok(None)
             }
-            read => read.map(|it| (*content == (it.object.size(), it.object.etag())).then_some(it)),
+            read => read.map(|it| {
+                (*content == (it.object.size(), etag_of(name.key(), it.object.etag())))
+                    .then_some(it)
+            }),
         }
     }
 
     /// Writes an object with the donor's blocks and the source's metadata. If either side has
     /// changed meanwhile, the next pass finds that.
     async fn write_from(&mut self, mut donor: Source, one: &Wanted) -> Result<(), Stop> {
-        let (Wanted { head, replaces }, Share::Bucket(bucket)) = (one, &self.plan.target) else {
+        let (Wanted { head, replaces, .. }, Share::Bucket(bucket)) = (one, &self.plan.target)
+        else {
             return Ok(());
         };
         let Some(new) = self.read_description(head).await? else {
@@ -206,11 +218,11 @@ impl<R: Ring> Pass<'_, R> {
             Err(ObjectError::PreconditionFailed) => return Ok(()),
             written => written?,
         };
-        let status = &mut self.status;
+        let (status, shown) = (&mut self.status, |it: &Head| file_bytes(&it.key, it.size));
         status.lacking -= 1;
-        status.lacking_bytes = status.lacking_bytes.saturating_sub(head.size);
+        status.lacking_bytes = status.lacking_bytes.saturating_sub(shown(head));
         status.objects += u64::from(replaces.is_none());
-        status.bytes = (status.bytes + head.size) - replaces.as_ref().map_or(0, |it| it.size);
+        status.bytes = (status.bytes + shown(head)) - replaces.as_ref().map_or(0, shown);
         self.host.report(&self.status);
         match replaces {
             Some(old) => Ok(self.count_loss(old, false).await?),

@@ -17,6 +17,7 @@ use roundel_base::object::{
 };
 use roundel_proto::object::{Condition, ObjectError, Objects, Ring};
 
+use crate::machine::collection::etag_of;
 use crate::wire::{Description, Head};
 
 /// An object whose content is arriving.
@@ -76,10 +77,10 @@ impl<'a, R: Ring> Download<'a, R> {
     }
 
     /// Continues the object that an earlier pass began in this bucket, if `find` returns its head.
-    /// Otherwise its blocks are released.
+    /// Otherwise its blocks are released, unless a later batch `may_want` it.
     pub(super) async fn resume<'h>(
         objects: &'a Objects<R>,
-        bucket: &BucketName,
+        (bucket, may_want): (&BucketName, bool),
         find: impl FnOnce(&str) -> Option<&'h Head>,
     ) -> Result<Option<Self>, ObjectError> {
         let hold = objects.hold(Vec::new(), None).await?;
@@ -90,7 +91,10 @@ impl<'a, R: Ring> Download<'a, R> {
         let is_same = |head: &Head| head.etag == partial.etag && head.size == partial.object.size();
         let name = ObjectName::new(bucket.clone(), &partial.key).ok();
         let Some(name) = name.filter(|_| find(&partial.key).is_some_and(is_same)) else {
-            return objects.discard_partial(bucket).await.map(|()| None);
+            if !may_want {
+                objects.discard_partial(bucket).await?;
+            }
+            return Ok(None);
         };
         let mut download = Download::new(objects, name, partial, Some(hold));
         download.read_stored_blocks().await?;
@@ -179,7 +183,7 @@ impl<'a, R: Ring> Download<'a, R> {
             _ if self.object.upload.is_some() => Md5::digest(self.md5s.concat()).into(),
             _ => self.md5s.first().copied().unwrap_or_default(),
         };
-        is_complete && self.object.etag() == self.etag
+        is_complete && etag_of(self.name.key(), self.object.etag()) == self.etag
     }
 
     /// Makes the verified object visible.

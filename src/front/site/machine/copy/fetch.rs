@@ -5,19 +5,21 @@ use std::collections::VecDeque;
 
 use roundel_base::object::{BLOCK_BYTES, ObjectName, metadata_bytes};
 use roundel_base::site::{CopyProblem, Share};
+use roundel_offsite::{Cipher, ENCRYPTED_BLOCK_BYTES, Name};
 use roundel_proto::object::detector::name::Restic;
-use roundel_proto::object::{Condition, ObjectError, Ring};
+use roundel_proto::object::{Condition, Ring};
 
 use super::compare::Wanted;
 use super::download::Download;
-use super::past::cost;
-use super::{Host, Pass, Response, Stop};
-use crate::machine::collection::restoring_call;
+use super::keeper::read_listed;
+use super::miss::{Miss, Reading};
+use super::past::{cost, file_bytes};
+use super::{Host, Pass, Stop};
 use crate::machine::link::BULK_REQUESTS_MAX;
-use crate::wire::{Chunk, Description, Head, Origin, Refusal, Request};
+use crate::wire::{Chunk, Description, Head, Origin, Request};
 
 /// Bytes that are requested ahead. No more than this travels twice after an interruption.
-const WINDOW_BYTES: u64 = 2 * BLOCK_BYTES as u64;
+const WINDOW_BYTES: u64 = 2 * ENCRYPTED_BLOCK_BYTES;
 /// A small object may grow by this much between the list and its read.
 const GROWTH_BYTES_MAX: u64 = 4 * 1_024;
 /// A pass begins no object after this many bytes, so that other copies get their turn.
@@ -29,58 +31,31 @@ const TRIES_MAX: usize = 3;
 /// Passes in a row that end when the source cannot read an object. The next ones skip it.
 const FAILED_READS_MAX: u32 = 3;
 
-/// The reason why an object was not copied.
-enum Miss {
-    /// The source no longer has it, so the copy does not lack it.
-    Removed,
-    /// The source or the copy has another version, which the next pass finds.
-    Changed,
-    /// Its content is wrong.
-    Invalid,
-    /// The source cannot read it now, for this reason. The blocks so far are kept.
-    Unreadable(String),
-    Stop(Stop),
-}
-
-impl From<Refusal> for Miss {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Removed => Miss::Removed,
-            Refusal::Changed => Miss::Changed,
-            Refusal::Closed | Refusal::NotShared => Miss::Stop(refusal.into()),
-            Refusal::Unavailable(reason) => Miss::Unreadable(reason),
-            Refusal::Busy | Refusal::TooLarge => Miss::Invalid,
-        }
-    }
-}
-
-impl From<ObjectError> for Miss {
-    fn from(error: ObjectError) -> Self {
-        match error {
-            ObjectError::PreconditionFailed => Miss::Changed,
-            error => Miss::Stop(error.into()),
-        }
-    }
-}
-
 /// The reads of a list of objects, in order.
 struct Reads<'a> {
     host: &'a dyn Host,
-    origin: &'a Origin,
+    origin: Origin,
+    cipher: Option<Cipher>,
     wanted: &'a [Wanted],
     /// The index of the object to request next, and the offset in it.
     next: (usize, u64),
     /// Open requests, each with its object's index and its length.
-    open: VecDeque<(usize, u64, Response)>,
+    open: VecDeque<(usize, u64, Reading)>,
 }
 
 impl Reads<'_> {
     fn fill(&mut self) {
-        while let Some(Wanted { head, .. }) = self.wanted.get(self.next.0) {
+        while let Some(Wanted { head, listed, .. }) = self.wanted.get(self.next.0) {
             let (index, offset) = self.next;
             let is_small = head.size <= BLOCK_BYTES as u64;
             let left = head.size - offset + if is_small { GROWTH_BYTES_MAX } else { 0 };
-            let length = left.min(BLOCK_BYTES as u64);
+            // The source then reads each of its blocks once.
+            let length = left.min(match Name::parse(&head.key) {
+                Some(_) if matches!(self.origin, Origin::Encrypted(_)) => {
+                    ENCRYPTED_BLOCK_BYTES - offset % ENCRYPTED_BLOCK_BYTES
+                }
+                _ => BLOCK_BYTES as u64,
+            });
             let requested: u64 = self.open.iter().map(|(_, length, _)| length).sum();
             if self.open.len() == BULK_REQUESTS_MAX || requested + length > WINDOW_BYTES {
                 return;
@@ -91,16 +66,23 @@ impl Reads<'_> {
             } else {
                 (index, offset + length)
             };
-            if length > 0 {
+            if let Some((listed, cipher)) = listed.as_deref().zip(self.cipher.as_ref()) {
+                if length > 0 {
+                    let (origin, range) = (self.origin.clone(), offset..offset + length);
+                    let reading = read_listed((self.host, cipher), origin, listed, range);
+                    self.open.push_back((index, length, reading));
+                }
+            } else if length > 0 {
                 let response = self.host.request(Request::Read {
-                    origin: self.origin.sent(),
+                    origin: self.origin.clone(),
                     key: head.key.clone(),
                     // Any version of a small object will do, or a busy key would never be copied.
                     etag: (!is_small).then(|| head.etag.clone()),
                     offset,
                     length: length as u32,
                 });
-                self.open.push_back((index, length, response));
+                let reading = async { Chunk::decode(response.await?).ok_or(Miss::Invalid) };
+                self.open.push_back((index, length, Box::pin(reading)));
             }
         }
     }
@@ -114,7 +96,7 @@ impl Reads<'_> {
         let (_, length, response) = self.open.pop_front().ok_or(Miss::Invalid)?;
         let response = response.await?;
         self.fill();
-        Ok((Chunk::decode(response).ok_or(Miss::Invalid)?, length))
+        Ok((response, length))
     }
 }
 
@@ -142,9 +124,10 @@ impl<'a, R: Ring> Pass<'a, R> {
                         .map(|wanted| &wanted.head)
                         .find(|head| head.key == key)
                 };
-                Download::resume(self.objects, bucket, find).await?
+                let may_want = self.is_quiet || self.plan.restore.key.is_some();
+                Download::resume(self.objects, (bucket, may_want), find).await?
             }
-            Share::Keys(_) => None,
+            _ => None,
         };
         if let Some(download) = &resumed {
             wanted.sort_by_key(|wanted| wanted.head.key != download.name().key());
@@ -231,6 +214,7 @@ impl<'a, R: Ring> Pass<'a, R> {
     }
 
     /// Tries each object once. Returns those that are worth another try.
+    // Long function: one arm for each way in which an object can end.
     async fn fetch_once(
         &mut self,
         wanted: Vec<Wanted>,
@@ -239,7 +223,18 @@ impl<'a, R: Ring> Pass<'a, R> {
     ) -> Result<Vec<Wanted>, Stop> {
         let mut reads = Reads {
             host: self.host,
-            origin: &self.plan.origin,
+            origin: self
+                .notes
+                .origin
+                .as_ref()
+                .unwrap_or(&self.plan.origin)
+                .sent(),
+            cipher: self
+                .plan
+                .restore
+                .key
+                .as_ref()
+                .map(|(key, _)| Cipher::new(key)),
             wanted: &wanted,
             next: (0, resumed.as_ref().map_or(0, Download::received)),
             open: VecDeque::new(),
@@ -249,6 +244,7 @@ impl<'a, R: Ring> Pass<'a, R> {
             if budget.spent >= PASS_BYTES_MAX && self.has_written {
                 break;
             }
+            let shown = |size| file_bytes(&one.head.key, size);
             let stored = resumed.as_ref().map_or(0, Download::received);
             let before = (
                 self.status.bytes - stored,
@@ -262,16 +258,23 @@ impl<'a, R: Ring> Pass<'a, R> {
                 (self.status.bytes, self.status.lacking_bytes) = before;
             }
             if let Ok(_) | Err(Miss::Removed) = result {
-                self.status.lacking -= 1;
+                (self.notes.done).extend(one.listed.as_ref().map(|_| one.head.key.clone()));
+                self.status.lacking = self.status.lacking.saturating_sub(1);
                 let (_, lacking_bytes) = before;
-                self.status.lacking_bytes = lacking_bytes.saturating_sub(one.head.size);
+                self.status.lacking_bytes = lacking_bytes.saturating_sub(shown(one.head.size));
             }
             match result {
+                Err(Miss::Removed) if self.plan.rules.is_none() => {
+                    (self.notes).add_gap(&one.head.key, self.plan.target.bucket().is_none());
+                }
                 Ok(size) => {
                     self.memory.failed_reads = 0;
                     self.status.objects += u64::from(one.replaces.is_none());
-                    self.status.bytes = (self.status.bytes + size)
-                        - one.replaces.as_ref().map_or(0, |replaced| replaced.size);
+                    self.status.bytes = (self.status.bytes + shown(size)).saturating_sub(
+                        one.replaces
+                            .as_ref()
+                            .map_or(0, |replaced| shown(replaced.size)),
+                    );
                     let more = size.saturating_sub(one.head.size);
                     budget.limit_left = budget.limit_left.saturating_sub(more);
                     if let Some(old) = &one.replaces {
@@ -295,7 +298,7 @@ impl<'a, R: Ring> Pass<'a, R> {
                     failed.extend(matches!(miss, Miss::Invalid).then(|| one.clone()));
                 }
             }
-            self.host.report(&self.status);
+            self.report();
         }
         Ok(failed)
     }
@@ -322,10 +325,14 @@ impl<'a, R: Ring> Pass<'a, R> {
         resumed: Option<Download<'a, R>>,
         size_max: u64,
     ) -> Result<u64, Miss> {
-        let Wanted { head, replaces } = &reads.wanted[index];
+        let Wanted { head, replaces, .. } = &reads.wanted[index];
         let (mut download, size) = match (resumed, &self.plan.target) {
             (Some(download), _) => (download, head.size),
-            (None, Share::Keys(prefix)) => return self.fetch_key(reads, index, prefix).await,
+            (None, Share::Keys(_) | Share::StrongKeys | Share::Settings) => {
+                let (chunk, length) = reads.next(index).await?;
+                let description = described(head, &chunk, length)?;
+                return self.restore_key(&head.key, description, chunk.bytes).await;
+            }
             (None, Share::Bucket(bucket)) => {
                 let (chunk, length) = reads.next(index).await?;
                 let description = described(head, &chunk, length)?;
@@ -380,29 +387,10 @@ impl<'a, R: Ring> Pass<'a, R> {
         Ok(())
     }
 
-    async fn fetch_key(
-        &mut self,
-        reads: &mut Reads<'_>,
-        index: usize,
-        prefix: &str,
-    ) -> Result<u64, Miss> {
-        let head = &reads.wanted[index].head;
-        let (chunk, length) = reads.next(index).await?;
-        let description = described(head, &chunk, length)?;
-        let call = restoring_call(prefix, &head.key, &description, chunk.bytes);
-        let written = self.objects.ring().call(call.ok_or(Miss::Invalid)?).await;
-        self.has_written = true;
-        match written {
-            Ok(_) => Ok(description.size),
-            Err(error) if error.is_unavailable() => Err(ObjectError::from(error).into()),
-            Err(_) => Err(Miss::Invalid),
-        }
-    }
-
     fn add_progress(&mut self, bytes: u64) {
         self.status.bytes += bytes;
         self.status.lacking_bytes = self.status.lacking_bytes.saturating_sub(bytes);
-        self.host.report(&self.status);
+        self.report();
     }
 }
 

@@ -8,13 +8,14 @@ use roundel_proto::object::{Condition, Ring};
 use super::old::name_in;
 use super::past::cost;
 use super::{Pass, Stop};
+use crate::machine::collection::etag_of;
 use crate::wire::{Chunk, Description, Head, Refusal, Request};
 
 impl<R: Ring> Pass<'_, R> {
     /// Fetches an object's description without its content, unless it has changed since the list.
     pub(super) async fn read_description(&self, head: &Head) -> Result<Option<Description>, Stop> {
         let response = self.host.request(Request::Read {
-            origin: self.plan.origin.clone(),
+            origin: self.plan.origin.sent(),
             key: head.key.clone(),
             etag: Some(head.etag.clone()),
             offset: 0,
@@ -44,7 +45,10 @@ impl<R: Ring> Pass<'_, R> {
         let name = name_in(bucket, &head.key)?;
         let mut source = self.objects.source(&name).await?;
         let old = &mut source.object;
-        if old.etag() != new.etag || (old.time_ms, &old.metadata) == (new.time_ms, &new.metadata) {
+        let stored = old.etag();
+        if etag_of(&head.key, stored.clone()) != new.etag
+            || (old.time_ms, &old.metadata) == (new.time_ms, &new.metadata)
+        {
             return Ok(false);
         }
         // A client's own fields can hold what the content is useless without, such as its key.
@@ -62,7 +66,7 @@ impl<R: Ring> Pass<'_, R> {
         }
         (old.time_ms, old.metadata, self.has_written) = (new.time_ms, new.metadata, true);
         self.objects
-            .copy(source, &name, &Condition::Matches(vec![new.etag]))
+            .copy(source, &name, &Condition::Matches(vec![stored]))
             .await?;
         Ok(true)
     }

@@ -13,6 +13,9 @@
 //! | remove | `old` | only after a whole list, and when nothing is lacking that has room |
 //! | update | `metadata` | the dates and metadata of objects whose content is the same |
 //!
+//! An encrypted copy is one of objects that are never replaced. Those of its inventory arrive
+//! first, and count as no files. `restore` has the steps of a restore.
+//!
 //! A removed or replaced object is first moved to the bucket of old objects, which copies no data.
 //! If the copy has history, that keeps it instead (`history`).
 //! A held copy removes nothing, and lets nothing expire. A restore only adds objects.
@@ -29,9 +32,14 @@ mod download;
 mod fetch;
 mod history;
 mod hold;
+mod keeper;
 mod metadata;
+mod miss;
 mod old;
 mod past;
+mod report;
+mod restore;
+mod restore_key;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -42,10 +50,12 @@ use std::pin::Pin;
 use bytes::Bytes;
 
 pub use hold::{HOLD_DAYS, set_normal};
+pub use keeper::{Restore, read_settings};
+pub use report::{Findings, REPORT_BUCKET};
 pub use state::CopyState;
 
-use crate::wire::{Origin, Refusal, Request, reason};
-use compare::Difference;
+use crate::wire::{Head, Origin, Refusal, Request, reason};
+use compare::{Difference, Wanted};
 use hold::Hold;
 use old::Folder;
 use past::Past;
@@ -55,6 +65,7 @@ use roundel_base::object::history::Warning;
 use roundel_base::site::{CopyProblem, CopyStatus, Share};
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Stamp;
+use roundel_offsite::Name;
 use roundel_proto::object::history::Stopwatch;
 use roundel_proto::object::{ObjectError, Objects, Ring};
 
@@ -81,6 +92,14 @@ pub trait Host: Send + Sync {
         Vec::new()
     }
 
+    /// Returns whether one of those buckets is encrypted, or is being converted.
+    fn is_encrypted(&self, _bucket: &BucketName) -> bool {
+        false
+    }
+
+    /// Takes what a pass has found out, just before it ends as complete.
+    fn finish(&self, _findings: Findings) {}
+
     /// Returns whether other copies have yet to find out what they lack. They go first, so that
     /// the owner learns the whole size at once.
     fn has_unmeasured_copies(&self) -> bool {
@@ -97,6 +116,8 @@ pub struct Plan {
     pub target: Share,
     /// The rules of a copy; `None` for a restore.
     pub rules: Option<Rules>,
+    /// What a restore needs besides.
+    pub restore: Restore,
 }
 
 /// The owner's settings of a copy.
@@ -114,6 +135,8 @@ pub struct Rules {
     pub binding: u64,
     /// Changes when the owner accepts held removals. Each value counts until the copy is whole.
     pub acceptance: u64,
+    /// The copy is encrypted, but may still have plain files.
+    pub is_converting: bool,
 }
 
 /// The result of a pass, which determines when the next one is due.
@@ -146,6 +169,8 @@ pub struct Memory {
 enum Stop {
     /// The link has ended, which is not a problem of the copy.
     Closed,
+    /// The source is making its inventory, and has found this many new files and bytes.
+    Preparing(u64, u64),
     Problem(CopyProblem),
 }
 
@@ -168,6 +193,7 @@ impl From<Refusal> for Stop {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Closed => Stop::Closed,
+            Refusal::Preparing { objects, bytes } => Stop::Preparing(objects, bytes),
             Refusal::NotShared => CopyProblem::NotShared.into(),
             Refusal::Unavailable(reason) => CopyProblem::Remote(reason).into(),
             _ => CopyProblem::InvalidList.into(),
@@ -200,6 +226,10 @@ struct Pass<'a, R> {
     skips_old: bool,
     /// If the copy has history: the timestamp of its newest entry before this pass wrote any.
     newest_entry: Option<Stamp>,
+    /// The objects that are being fetched are no files, so their progress is not published.
+    is_quiet: bool,
+    /// What a restore has found out so far.
+    notes: report::Notes,
 }
 
 /// Runs one pass. `status` is the last one that was reported, and `memory` belongs to this copy
@@ -226,10 +256,15 @@ pub async fn run<R: Ring>(
         hold: None,
         skips_old: false,
         newest_entry: None,
+        is_quiet: false,
+        notes: report::Notes::default(),
     };
     pass.status.running = true;
     host.report(&pass.status);
-    let result = pass.run().await;
+    let result = match plan.rules {
+        Some(_) => Box::pin(pass.run()).await,
+        None => Box::pin(pass.restore()).await,
+    };
     let stored = pass.store_past().await;
     let result = result.and_then(|outcome| Ok(stored.map(|()| outcome)?));
     pass.status.running = false;
@@ -239,6 +274,10 @@ pub async fn run<R: Ring>(
             outcome
         }
         Err(Stop::Closed) => Outcome::Failed,
+        Err(Stop::Preparing(objects, bytes)) => {
+            (pass.status.lacking, pass.status.lacking_bytes) = (objects, bytes);
+            Outcome::More
+        }
         Err(Stop::Problem(problem)) => {
             // Nothing announces the return of the source's other board.
             let is_passing = problem.is_passing() || problem == CopyProblem::SourceOutdated;
@@ -263,10 +302,8 @@ pub async fn run<R: Ring>(
 impl<R: Ring> Pass<'_, R> {
     async fn run(&mut self) -> Result<Outcome, Stop> {
         let is_accepted = self.check_rules().await?;
-        if self.plan.rules.is_some() {
-            self.load_past().await?;
-        }
-        let mut difference = self.compare().await?;
+        self.load_past().await?;
+        let mut difference = self.compare(&self.plan.origin).await?;
         self.status = CopyStatus {
             objects: difference.present.objects,
             bytes: difference.present.bytes,
@@ -289,6 +326,7 @@ impl<R: Ring> Pass<'_, R> {
         if self.status.lacking > 0 && self.host.has_unmeasured_copies() {
             return Ok(Outcome::More);
         }
+        let whole_at = self.began_ms.saturating_sub(difference.age_ms);
         let mut used = difference.present.cost.saturating_add(old_cost);
         let fetched = Box::pin(self.obtain(&mut difference, &mut used)).await;
         match (fetched, held) {
@@ -296,7 +334,7 @@ impl<R: Ring> Pass<'_, R> {
             (Err(Stop::Problem(_)), Some(count)) => Err(CopyProblem::Held(count).into()),
             // Removed objects must begin to age, or there would never be room again.
             (Err(Stop::Problem(problem)), None) if lacks_room(&problem) && !keeps_all => {
-                if !self.remove_all(&difference).await? {
+                if !self.remove_all(&difference, true).await? {
                     return Ok(Outcome::More);
                 }
                 if matches!(problem, CopyProblem::TooLarge(_)) || difference.replaced.objects == 0 {
@@ -313,13 +351,13 @@ impl<R: Ring> Pass<'_, R> {
             (_, Some(count)) => {
                 if self.status.lacking == 0 {
                     Box::pin(self.record_complete()).await?;
-                    self.status.whole_at = Some(self.began_ms);
+                    self.status.whole_at = Some(whole_at);
                 }
                 Err(CopyProblem::Held(count).into())
             }
             (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
             (Ok(_), None) if keeps_all => Err(CopyProblem::SourceOutdated.into()),
-            (Ok(_), None) => self.finish(difference, used).await,
+            (Ok(_), None) => self.finish(difference, used, whole_at).await,
         }
     }
 
@@ -327,12 +365,25 @@ impl<R: Ring> Pass<'_, R> {
     /// copy, and becomes that of all its buckets before anything has travelled.
     async fn obtain(&mut self, difference: &mut Difference, used: &mut u64) -> Result<bool, Stop> {
         let mut wanted = Vec::from_iter(std::mem::take(&mut difference.wanted).into_values());
+        if self.plan.rules.as_ref().is_some_and(|it| it.is_converting) {
+            // What the copy lacks in any form is the newest. The files of restic keep their order.
+            let first = wanted.partition_point(|it| Name::parse(&it.head.key).is_none());
+            wanted[first..].sort_by_key(|it| std::cmp::Reverse(it.head.time_ms));
+        }
+        let inventory = std::mem::take(&mut difference.inventory);
         let (buckets, lacking) = (self.host.buckets(), self.status.lacking);
-        let has_work =
-            !wanted.is_empty() || (self.copies_bucket() && !difference.touched.is_empty());
+        let has_work = !wanted.is_empty()
+            || !inventory.is_empty()
+            || (self.copies_bucket() && !difference.touched.is_empty());
+        let mut survey = None;
         if has_work && !buckets.is_empty() {
-            let mut survey = self.survey(&buckets, &wanted).await?;
+            *used = survey.insert(self.survey(&buckets, &wanted).await?).cost;
+        }
+        *used = used.saturating_add(self.fetch_inventory(inventory, *used).await?);
+        difference.has_inventory = true;
+        if let Some(mut survey) = survey {
             let bytes = self.status.lacking_bytes;
+            survey.cost = *used;
             wanted = self.share_content(wanted, &mut survey).await?;
             *used = survey.cost;
             let shared_bytes = bytes - self.status.lacking_bytes;
@@ -342,25 +393,70 @@ impl<R: Ring> Pass<'_, R> {
         Ok(self.fetch(wanted, *used).await? || has_shared)
     }
 
+    /// Stores the key file, the pages and then the root. Returns their cost.
+    async fn fetch_inventory(&mut self, mut wanted: Vec<Wanted>, used: u64) -> Result<u64, Stop> {
+        wanted.sort_by_key(|it| matches!(Name::parse(&it.head.key), Some(Name::Root(_))));
+        let (status, cost) = (
+            self.status.clone(),
+            wanted.iter().map(|it| past::cost(&it.head)).sum(),
+        );
+        if !wanted.is_empty() {
+            (self.is_quiet, self.status.lacking) = (true, wanted.len() as u64);
+            let fetched = self.fetch(wanted, used).await;
+            let left = std::mem::replace(&mut self.status, status).lacking;
+            self.is_quiet = false;
+            if fetched.map(|_| left > 0)? {
+                return Err(CopyProblem::Remote("its list of files has changed".into()).into());
+            }
+        }
+        Ok(cost)
+    }
+
+    fn report(&self) {
+        if !self.is_quiet {
+            self.host.report(&self.status);
+        }
+    }
+
     /// Returns whether this is a copy, and of a bucket.
     fn copies_bucket(&self) -> bool {
         self.plan.rules.is_some() && matches!(self.plan.origin.share(), Share::Bucket(_))
     }
 
-    /// Removes what the source has removed. Returns false if more is left for the next pass.
-    async fn remove_all(&mut self, difference: &Difference) -> Result<bool, Stop> {
+    /// Removes what the source has removed. Returns false if more is left for the next pass. While
+    /// the copy `lacks_files`, it keeps their earlier versions, and the inventories with those.
+    async fn remove_all(
+        &mut self,
+        difference: &Difference,
+        lacks_files: bool,
+    ) -> Result<bool, Stop> {
         if difference.is_repacking && difference.is_pruned {
             return Ok(false);
         }
-        for head in difference.removals.values().rev() {
+        let is_needed = |head: &&Head| lacks_files && difference.may_be_replaced(head);
+        let (needed, files): (Vec<_>, Vec<_>) =
+            difference.removals.values().rev().partition(is_needed);
+        let is_all =
+            difference.removals.len() as u64 == difference.removed.objects + difference.converted;
+        let is_replaced = difference.has_inventory && needed.is_empty();
+        let inventory = difference.old_inventory.iter().filter(|_| is_replaced);
+        // A root goes before what it lists.
+        let is_root = |head: &&Head| matches!(Name::parse(&head.key), Some(Name::Root(_)));
+        let (roots, pages): (Vec<_>, Vec<_>) = inventory.partition(is_root);
+        for head in roots.iter().chain(&files).chain(&pages) {
             self.remove(head).await?;
         }
-        Ok(difference.removals.len() as u64 == difference.removed.objects)
+        Ok(is_all || files.is_empty())
     }
 
     /// Ends a pass after which nothing is lacking. `used` is the cost of the copy before it.
-    async fn finish(&mut self, difference: Difference, used: u64) -> Result<Outcome, Stop> {
-        let mut is_whole = self.remove_all(&difference).await?;
+    async fn finish(
+        &mut self,
+        difference: Difference,
+        used: u64,
+        whole_at: u64,
+    ) -> Result<Outcome, Stop> {
+        let mut is_whole = self.remove_all(&difference, false).await?;
         if let Some(rules) = self.plan.rules.as_ref().filter(|_| self.copies_bucket()) {
             let mut room = rules
                 .max_bytes
@@ -375,9 +471,11 @@ impl<R: Ring> Pass<'_, R> {
         }
         self.use_up_acceptance().await?;
         Box::pin(self.record_complete()).await?;
-        let (_, wanted_ms) = self.plan.origin.part();
-        let earlier_ms = wanted_ms.and(difference.source_ms);
-        self.status.whole_at = earlier_ms.or(Some(self.began_ms));
+        self.status.whole_at = Some(whole_at);
+        self.host.finish(Findings {
+            is_public: difference.is_public,
+            ..Findings::default()
+        });
         Ok(Outcome::Whole)
     }
 

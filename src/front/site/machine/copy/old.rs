@@ -11,12 +11,14 @@ use roundel_base::id::Id;
 use roundel_base::object::{BucketName, KEY_BYTES_MAX, ObjectName};
 use roundel_base::site::Share;
 use roundel_base::time::Time;
+use roundel_offsite::Name;
 use roundel_proto::object::{Condition, ObjectError, Ring};
 
 use super::compare::Total;
+use super::past::file_bytes;
 use super::{Pass, Stop};
 use crate::machine::collection::Collection;
-use crate::wire::Head;
+use crate::wire::{Head, Origin};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The running time is stored at most this often. Passes are an hour apart.
@@ -42,10 +44,8 @@ impl<R: Ring> Pass<'_, R> {
         let Some(rules) = &self.plan.rules else {
             return Ok(0);
         };
-        let old = Collection {
-            objects: self.objects,
-            share: &Share::Bucket(rules.old.clone()),
-        };
+        let share = Share::Bucket(rules.old.clone());
+        let old = Collection::new(self.objects, &share);
         let (mut heads, mut has_more) = old.heads(None, None).await?;
         let hours = match heads.is_empty() || is_held {
             true => 0,
@@ -119,8 +119,14 @@ impl<R: Ring> Pass<'_, R> {
         let name = name_in(bucket, &head.key)?;
         if let Some((size, is_kept)) = self.keep_old(&name).await? {
             self.objects.delete(&name, &is_kept).await?;
+            if Name::is_inventory(&head.key) && matches!(self.plan.origin, Origin::Encrypted(_)) {
+                return Ok(());
+            }
             self.status.objects = self.status.objects.saturating_sub(1);
-            self.status.bytes = self.status.bytes.saturating_sub(size);
+            self.status.bytes = self
+                .status
+                .bytes
+                .saturating_sub(file_bytes(&head.key, size));
             self.host.report(&self.status);
             self.count_loss(head, true).await?;
         }

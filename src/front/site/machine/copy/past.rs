@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use roundel_base::object::Stored;
+use roundel_offsite::{Name, plain_size};
 use roundel_proto::object::detector::{
     Detector, End, File, Pattern, Sample, WINDOW_MS, hash, name,
 };
@@ -20,6 +21,11 @@ const RECORD_BYTES: u64 = 128;
 /// Returns the bytes with which an object counts towards the size limit of a copy.
 pub(super) fn cost(head: &Head) -> u64 {
     head.size + head.key.len() as u64 + u64::from(head.metadata_bytes) + RECORD_BYTES
+}
+
+/// Returns the size that the owner's file has, given that of its object.
+pub(super) fn file_bytes(key: &str, size: u64) -> u64 {
+    Name::parse(key).map_or(size, |_| plain_size(size))
 }
 
 /// The stored past of a copy.
@@ -46,6 +52,8 @@ pub(super) struct Census {
     oldest_ms: Option<u64>,
     /// The files are keys, whose values are replaced all the time, and are often equal.
     has_keys: bool,
+    /// During a conversion, the number of keys so far in their plain and their encrypted form.
+    converted: Option<[u64; 2]>,
 }
 
 impl Past {
@@ -62,6 +70,11 @@ impl Past {
         self.reported == 0 || count <= self.reported + self.reported / 4 + 2
     }
 
+    /// Forgets the departures, since no content can be recognised in its encrypted form.
+    pub(super) fn begin_conversion(&mut self) {
+        self.departures = Sample::default();
+    }
+
     /// Begins a comparison.
     pub(super) fn census(&mut self, now_ms: u64, has_keys: bool) -> Census {
         self.departures.expire(now_ms, DEPARTURES_MAX);
@@ -71,6 +84,7 @@ impl Past {
             now_ms,
             oldest_ms: None,
             has_keys,
+            converted: None,
         }
     }
 
@@ -93,7 +107,7 @@ impl Past {
 
     /// Records that an object has left the copy in the pass of `time_ms`.
     pub(super) fn add(&mut self, head: &Head, time_ms: u64, is_removal: bool) {
-        if !name::is_temporary(&head.key) {
+        if !is_temporary(&head.key) {
             let end = End {
                 time_ms,
                 is_removal,
@@ -106,18 +120,47 @@ impl Past {
 }
 
 impl Census {
+    /// Lets a file count as the same in both forms if its size and time are. Of keys, only the
+    /// numbers can be compared.
+    pub(super) fn converting(self, is_converting: bool) -> Self {
+        let converted = is_converting.then_some([0; 2]);
+        Census { converted, ..self }
+    }
+
     /// Adds a name, with the object of the copy and that of the source.
     pub(super) fn add(&mut self, mine: Option<&Head>, theirs: Option<&Head>) {
+        let is_encrypted = mine
+            .or(theirs)
+            .is_some_and(|it| Name::parse(&it.key).is_some());
+        let number = self.converted.as_mut().map(|counts| {
+            counts[usize::from(is_encrypted)] += 1;
+            counts[usize::from(is_encrypted)]
+        });
         let [mine, theirs] = [mine, theirs].map(|head| {
-            let file = file_of(head?, self.now_ms);
-            match self.has_keys {
-                true => Some(File {
-                    content: hash(0, file.key.as_bytes()),
-                    written_ms: self.now_ms.saturating_sub(1),
-                    ..file
-                }),
-                false => Some(file).filter(|it| !name::is_temporary(it.key)),
-            }
+            let head =
+                head.filter(|it| !is_temporary(&it.key) || (self.has_keys && !is_encrypted))?;
+            let file = file_of(head, self.now_ms);
+            let size = if is_encrypted {
+                plain_size(head.size)
+            } else {
+                head.size
+            };
+            let content = match (self.has_keys, number) {
+                (true, Some(number)) => hash(number, &[]),
+                (true, None) => hash(0, file.key.as_bytes()),
+                (false, Some(_)) => hash(size, &head.time_ms.to_le_bytes()),
+                (false, None) => file.content,
+            };
+            let written_ms = if self.has_keys {
+                self.now_ms.saturating_sub(1)
+            } else {
+                file.written_ms
+            };
+            Some(File {
+                content,
+                written_ms,
+                ..file
+            })
         });
         let written_ms = mine.or(theirs).map(|file| file.written_ms);
         self.oldest_ms = self.oldest_ms.into_iter().chain(written_ms).min();
@@ -134,15 +177,22 @@ impl Census {
     }
 }
 
+fn is_temporary(key: &str) -> bool {
+    match Name::parse(key) {
+        Some(Name::File { is_temporary, .. }) => is_temporary,
+        Some(_) => true,
+        None => name::is_temporary(key),
+    }
+}
+
 fn file_of(head: &Head, now_ms: u64) -> File<'_> {
+    // An encrypted file is known by the tag of its name, whatever its page and its content.
+    let tag = Name::parse(&head.key).and_then(|_| head.key.rsplit(['/', '.']).nth(1));
+    let (key, size) = tag.map_or((&*head.key, head.size), |tag| (tag, plain_size(head.size)));
     // Empty files are all equal, so that one is no sign of a move.
-    let identity = if head.size == 0 {
-        &head.key
-    } else {
-        &head.etag
-    };
+    let identity = if size == 0 { key } else { &head.etag };
     File {
-        key: &head.key,
+        key,
         content: hash(head.size, identity.as_bytes()),
         bytes: cost(head),
         written_ms: head.time_ms.min(now_ms.saturating_sub(1)),

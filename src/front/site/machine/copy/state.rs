@@ -104,6 +104,7 @@ impl<R: Ring> Pass<'_, R> {
         is_removal: bool,
     ) -> Result<(), ObjectError> {
         if self.copies_bucket()
+            && !self.plan.rules.as_ref().is_some_and(|it| it.is_converting)
             && let Some(past) = &mut self.past
         {
             past.add(head, self.began_ms, is_removal);

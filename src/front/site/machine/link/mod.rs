@@ -22,7 +22,8 @@ use roundel_base::pace::Pace;
 use roundel_base::site::{RATE_KIB_MIN, TEXT_BYTES_MAX};
 use roundel_base::time::Time;
 
-use crate::wire::{Hello, Message, MessageError, PIECE_BYTES_MAX, Refusal, Request, VERSION};
+use crate::migrate::Protocol;
+use crate::wire::{Hello, Message, MessageError, PIECE_BYTES_MAX, Refusal, Request};
 use liveness::{Check, Liveness};
 
 /// Open calls in each direction.
@@ -81,6 +82,7 @@ pub enum LinkError {
 #[derive(Debug)]
 struct Sent {
     is_bulk: bool,
+    is_comparison: bool,
     bytes_max: usize,
     response: BytesMut,
 }
@@ -101,6 +103,7 @@ type Responses = VecDeque<(u32, Result<Bytes, Refusal>)>;
 /// One end of a link.
 #[derive(Debug)]
 pub struct Link {
+    protocol: Protocol,
     input: BytesMut,
     peer: Option<Box<Hello>>,
     rate_kib: u32,
@@ -132,6 +135,7 @@ impl Link {
     /// Creates a link that begins by sending `hello`.
     pub fn new(now: Time, has_dialled: bool, hello: Hello) -> Self {
         Link {
+            protocol: Protocol::Current,
             input: BytesMut::new(),
             peer: None,
             rate_kib: hello.rate_kib,
@@ -153,6 +157,16 @@ impl Link {
             notice_pace: Pace::new(now, Duration::from_secs(1)),
             events: VecDeque::new(),
         }
+    }
+
+    /// Sets the protocol, before anything is sent or received.
+    pub fn with_protocol(self, protocol: Protocol) -> Self {
+        Link { protocol, ..self }
+    }
+
+    /// Returns the protocol.
+    pub fn protocol(&self) -> Protocol {
+        self.protocol
     }
 
     /// Returns the other side's latest hello.
@@ -250,7 +264,7 @@ impl Link {
     pub fn handle_bytes(&mut self, now: Time, bytes: &[u8]) -> Result<(), LinkError> {
         self.liveness.handle_received(now);
         self.input.extend_from_slice(bytes);
-        while let Some(message) = Message::take(&mut self.input)? {
+        while let Some(message) = self.protocol.take(&mut self.input)? {
             self.handle_message(now, message)?;
         }
         if self.input.is_empty() {
@@ -262,7 +276,7 @@ impl Link {
 
     fn handle_message(&mut self, now: Time, message: Message) -> Result<(), LinkError> {
         match message {
-            Message::Hello(hello) if !hello.versions.contains(&VERSION) => {
+            Message::Hello(hello) if !self.protocol.accepts(&hello) => {
                 return Err(LinkError::Version);
             }
             Message::Hello(hello) => {
@@ -352,7 +366,10 @@ impl Link {
             return Err(LinkError::Unexpected("a response that is too large"));
         }
         sent.response.extend_from_slice(bytes);
-        if is_last && let Some(sent) = self.sent.remove(&number) {
+        if is_last && let Some(mut sent) = self.sent.remove(&number) {
+            if sent.is_comparison {
+                self.protocol.complete_comparison(&mut sent.response);
+            }
             let response = Ok(sent.response.freeze());
             self.events.push_back(Event::Response(number, response));
         }
@@ -398,7 +415,7 @@ impl Link {
     /// written, so that an urgent frame overtakes the others.
     pub fn poll_transmit(&mut self, now: Time) -> Option<Bytes> {
         if let Some(hello) = self.unsent_hello.take() {
-            return Some(Message::Hello(hello).encode());
+            return Some(self.protocol.encode(&Message::Hello(hello)));
         }
         if let Some(signal) = self.signals.pop() {
             return Some(signal.encode());
@@ -410,7 +427,7 @@ impl Link {
             && let Some((number, request)) = self.unsent_bulk.pop_front()
         {
             self.sent.insert(number, Sent::of(&request));
-            return Some(Message::Request(number, request).encode());
+            return Some(self.protocol.encode(&Message::Request(number, request)));
         }
         let rate = self.rate();
         let (responses, piece_bytes, is_bulk) = match self.call_responses.is_empty() {
@@ -498,6 +515,7 @@ impl Sent {
     fn of(request: &Request) -> Self {
         Sent {
             is_bulk: request.is_bulk(),
+            is_comparison: matches!(request, Request::Compare { .. }),
             bytes_max: request.response_bytes_max(),
             response: BytesMut::new(),
         }
