@@ -18,10 +18,10 @@ use roundel_proto::schedule::zone;
 use roundel_service::file::zip::{self, Member};
 use roundel_service::stream::StreamAnswer;
 
+use crate::day::{Day, Entry};
 use crate::download::attachment;
 use crate::error::{Error, check_memory};
-use crate::reader::{Entry, Reader};
-use crate::repository::Day;
+use crate::reader::{Ahead, Reader};
 use crate::response::Response;
 use crate::search::folded;
 use crate::session::Session;
@@ -35,8 +35,6 @@ const PATH_BYTES_MAX: usize = 20_000;
 /// The name of the file that lists what is left out. It sorts first.
 const REPORT_NAME: &str = "!FILES THAT ARE MISSING.txt";
 const REPORT_BYTES_MAX: usize = 4 << 20;
-/// The following entries of a folder whose first blobs are requested early.
-const SIBLINGS_AHEAD: usize = 16;
 static PADDING: [u8; 64 * 1_024] = [0; 64 * 1_024];
 
 /// One archive while it is written.
@@ -73,7 +71,7 @@ struct Report {
 impl Archive<'_> {
     /// Sends the archive, which the browser saves as `name`.
     pub(crate) async fn send(&mut self, name: &str) -> Result<(), Error> {
-        let root = (self.reader.folder(&self.day.snapshot.tree, self.path)).await?;
+        let root = self.reader.folder(self.day, self.path).await?;
         let mut answer = StreamAnswer::new(200, "application/zip", "");
         answer.may_pause = true;
         (self.response).begin(answer.with("content-disposition", attachment(name)));
@@ -86,7 +84,11 @@ impl Archive<'_> {
     }
 
     async fn send_contents(&mut self, root: Arc<Tree>) -> Result<(Vec<Written>, Report), Error> {
-        let (mut walk, mut all, mut report) = (Walk::new(root), Vec::new(), Report::default());
+        let (mut walk, mut all, mut report) = (
+            Walk::new(self.day, self.path, root),
+            Vec::new(),
+            Report::default(),
+        );
         let mut folders = FolderNames::default();
         while let Some(entry) = walk.next() {
             if all.len() == ENTRIES_MAX {
@@ -138,19 +140,18 @@ impl Archive<'_> {
         entry: &Entry,
         written: &mut Written,
     ) -> Result<Written, Error> {
-        let blobs = entry.node().blobs();
-        let lengths = self.reader.lengths(blobs).await?;
-        let size = lengths.iter().copied().map(u64::from).sum();
-        let mut member = self.member(path, entry.node(), size);
+        let whole_path = format!("{}{path}", self.path);
+        let mut member = self.member(path, entry.node(), entry.node().size);
+        let mut pieces = self.reader.open(self.day, &whole_path, entry).await?;
+        let size = pieces.size();
+        member.size = size;
         let (mut crc, mut left, mut result) = (crc32fast::Hasher::new(), size, Ok(()));
         let mut header = Some(member.header());
-        let siblings = entry.tree.nodes[entry.at + 1..].iter().take(SIBLINGS_AHEAD);
-        for (at, id) in blobs.iter().enumerate() {
-            let next = (blobs[at + 1..].iter()).chain(siblings.clone().flat_map(Node::blobs));
-            let content = match self.reader.blob(id, next).await {
-                Ok(content) if content.len() == lengths[at] as usize => content,
-                failed => {
-                    result = failed.and(Err(Error::Damaged));
+        for at in 0..pieces.lengths.len() {
+            let content = match pieces.read(at, Ahead::Folder).await {
+                Ok(content) => content,
+                Err(error) => {
+                    result = Err(error);
                     break;
                 }
             };
@@ -183,7 +184,7 @@ impl Archive<'_> {
     async fn leave_out(&self, path: &str, error: Error, report: &mut Report) -> Result<(), Error> {
         if error == Error::NoMemory {
             return Err(error);
-        } else if error.is_damage() && self.reader.repository.has_expired(self.day.id).await {
+        } else if error.is_damage() && self.session.backup.has_expired(self.day.id).await {
             return Err(Error::NoSuchDay);
         }
         (self.session).note_failure(self.day.id, &format!("{}{path}", self.path), &error);
@@ -222,7 +223,7 @@ impl Archive<'_> {
         all: &[Written],
         report: Option<Member>,
     ) -> Result<(), Error> {
-        let (mut walk, start) = (Walk::new(root), self.response.offset);
+        let (mut walk, start) = (Walk::new(self.day, self.path, root), self.response.offset);
         let (mut offset, mut count) = (0, 0);
         for written in all {
             let entry = walk.next().ok_or(Error::Damaged)?;

@@ -5,10 +5,10 @@ use roundel_service::stream::StreamAnswer;
 use roundel_wire::conditional::{Selection, Validators, format_date};
 use roundel_wire::form;
 
+use crate::day::Day;
 use crate::error::Error;
 use crate::listing::content_id;
-use crate::reader::Reader;
-use crate::repository::Day;
+use crate::reader::{Ahead, Reader};
 use crate::response::Response;
 
 /// A request for a file.
@@ -33,10 +33,9 @@ impl Download<'_> {
         day: &Day,
         response: &mut Response,
     ) -> Result<(), Error> {
-        let entry = reader.file(&day.snapshot.tree, self.path).await?;
-        let (node, blobs) = (entry.node(), entry.node().blobs());
-        let lengths = reader.lengths(blobs).await?;
-        let size = lengths.iter().copied().map(u64::from).sum();
+        let entry = reader.file(day, self.path).await?;
+        let mut pieces = reader.open(day, self.path, &entry).await?;
+        let (node, size) = (entry.node(), pieces.size());
         let (etag, time_ms) = (content_id(node).to_string(), node.time_ms.max(0) as u64);
         let current = Validators {
             etag: &etag,
@@ -63,10 +62,10 @@ impl Download<'_> {
         }
         answer.may_pause = true;
 
-        // The first blob is read before the head is sent, so that its failure has a reason.
+        // The first piece is read before the head is sent, so that its failure has a reason.
         let mut answer = Some(answer);
         let wanted = if self.is_head { 0..0 } else { range };
-        let ends = lengths.iter().scan(0, |end, length| {
+        let ends = pieces.lengths.iter().scan(0, |end, length| {
             *end += u64::from(*length);
             Some(*end)
         });
@@ -74,11 +73,8 @@ impl Download<'_> {
         let first = ends.partition_point(|end| *end <= wanted.start);
         let last = ends.partition_point(|end| *end < wanted.end);
         for at in (first..=last).filter(|_| !wanted.is_empty()) {
-            let content = reader.blob(&blobs[at], blobs[at + 1..=last].iter()).await?;
-            if content.len() != lengths[at] as usize {
-                return Err(Error::Damaged);
-            }
-            let start = ends[at] - u64::from(lengths[at]);
+            let content = pieces.read(at, Ahead::Until(last)).await?;
+            let start = ends[at] - content.len() as u64;
             let part = wanted.start.saturating_sub(start)..wanted.end.min(ends[at]) - start;
             answer.take().into_iter().for_each(|it| response.begin(it));
             (response.write(content.slice(part.start as usize..part.end as usize))).await;

@@ -1,5 +1,6 @@
 //! The reasons why a request for a backup fails, with their HTTP statuses.
 
+use roundel_offsite::Unauthentic;
 use roundel_proto::object::ObjectError;
 use roundel_runtime::background::available_memory_bytes;
 
@@ -27,6 +28,13 @@ pub(crate) enum Error {
          that you log in with"
     )]
     WrongPassword,
+    #[error("this bucket has no encrypted copy yet; see under Sites what has arrived")]
+    NoCopy,
+    #[error(
+        "this does not open the copy; type the key from the recovery sheet of the ring that made \
+         it, or the password of that ring's owner"
+    )]
+    WrongSecret,
     #[error("too many wrong passwords were tried; wait {wait_s} seconds")]
     TooManyAttempts { wait_s: u64 },
     #[error("this backup has format {0}, which is too new; update the boards, or {SHEET}")]
@@ -47,6 +55,10 @@ pub(crate) enum Error {
     Missing,
     #[error("this part of the backup is damaged; {REPAIR}")]
     Damaged,
+    #[error("this file has not arrived in the copy, or has expired; try another day")]
+    NotArrived,
+    #[error("this part of the copy is damaged, or was changed without its key; try another day")]
+    Unauthentic,
     #[error("this part of the backup cannot be read now; switch all boards on, and try again")]
     Unavailable,
     #[error("this link has the name of a folder beside it; make it again by hand")]
@@ -67,22 +79,26 @@ impl Error {
     pub(crate) fn status(&self) -> u16 {
         match self {
             Error::Invalid(_) => 400,
-            Error::WrongPassword => 403,
+            Error::WrongPassword | Error::WrongSecret => 403,
             Error::NoRepository | Error::NoSuchDay | Error::NoSuchPath => 404,
+            Error::NoCopy | Error::NotArrived => 404,
             Error::Downloading | Error::LinkNamedLikeFolder => 409,
             Error::TooLarge(_) => 413,
             Error::Range(_) => 416,
             Error::NotOpen => 423,
             Error::TooManyAttempts { .. } => 429,
-            Error::Missing | Error::Damaged => 500,
+            Error::Missing | Error::Damaged | Error::Unauthentic => 500,
             Error::Unsupported(_) => 501,
             Error::NoMemory | Error::Unavailable | Error::Busy => 503,
         }
     }
 
-    /// Returns whether the repository itself has a fault.
+    /// Returns whether the backup itself has a fault.
     pub(crate) fn is_damage(&self) -> bool {
-        matches!(self, Error::Missing | Error::Damaged)
+        matches!(
+            self,
+            Error::Missing | Error::Damaged | Error::NotArrived | Error::Unauthentic
+        )
     }
 }
 
@@ -93,6 +109,12 @@ impl From<ObjectError> for Error {
             ObjectError::BlockLost | ObjectError::Unreadable => Error::Damaged,
             _ => Error::Unavailable,
         }
+    }
+}
+
+impl From<Unauthentic> for Error {
+    fn from(_: Unauthentic) -> Self {
+        Error::Unauthentic
     }
 }
 

@@ -5,9 +5,10 @@ use serde_json::json;
 
 use roundel_service::file::JOB_REPORT;
 
+use crate::backup::Backup;
+use crate::day::Day;
 use crate::error::Error;
 use crate::reader::Reader;
-use crate::repository::{Day, Repository};
 use crate::response::Response;
 use crate::wire::Hash;
 use crate::wire::tree::{Content, Node};
@@ -65,9 +66,12 @@ impl<'a> Row<'a> {
 }
 
 /// Sends the days, the newest first. The last line names the one to show first.
-pub(crate) async fn days(repository: &Repository, response: &mut Response) -> Result<(), Error> {
-    let (days, unreadable) = repository.days().await?;
-    let report = repository.store.read(JOB_REPORT, REPORT_BYTES_MAX).await;
+pub(crate) async fn days(backup: &Backup, response: &mut Response) -> Result<(), Error> {
+    let (days, unreadable) = backup.days().await?;
+    let report = match backup {
+        Backup::Restic(it) => it.store.read(JOB_REPORT, REPORT_BYTES_MAX).await.ok(),
+        Backup::Copy(_) => None,
+    };
     let report = String::from_utf8_lossy(report.as_deref().unwrap_or_default());
     let value = |name| report.lines().find_map(|it| it.strip_prefix(name));
     // The job reports its last good snapshot. Earlier versions of restic abbreviate the id.
@@ -101,12 +105,12 @@ pub(crate) async fn folder(
 ) -> Result<(), Error> {
     let skips = path.map_or(SKIPPED_FOLDERS_MAX, |_| 0);
     let mut path = path.unwrap_or_default().to_owned();
-    let mut tree = reader.folder(&day.snapshot.tree, &path).await?;
+    let mut tree = reader.folder(day, &path).await?;
     for _ in 0..skips {
         let [
             Node {
                 name,
-                content: Content::Folder(id),
+                content: Content::Folder(_),
                 ..
             },
         ] = &tree.nodes[..]
@@ -114,7 +118,7 @@ pub(crate) async fn folder(
             break;
         };
         path = format!("{path}{name}/");
-        tree = reader.kept_tree(id).await?;
+        tree = reader.folder(day, &path).await?;
     }
     for node in &tree.nodes {
         response.line(&Row::new(&node.name, node, None)).await;
@@ -141,17 +145,17 @@ pub(crate) async fn versions(
     path: &str,
     response: &mut Response,
 ) -> Result<(), Error> {
-    let (days, mut unreadable) = reader.repository.days().await?;
+    let (days, mut unreadable) = reader.backup().days().await?;
     let mut versions: Vec<Version> = Vec::new();
     let relative = days.iter().find_map(|it| path.strip_prefix(&root_of(it)));
     for day in days {
-        let (mut path, tree) = (path.to_owned(), &day.snapshot.tree);
-        let mut entry = reader.file(tree, &path).await;
+        let mut path = path.to_owned();
+        let mut entry = reader.file(&day, &path).await;
         if let (Err(Error::NoSuchPath), Some(relative)) = (&entry, relative)
             && !path.starts_with(&root_of(&day))
         {
             path = root_of(&day) + relative;
-            entry = reader.file(tree, &path).await;
+            entry = reader.file(&day, &path).await;
         }
         let entry = match entry {
             Ok(entry) => entry,

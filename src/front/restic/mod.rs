@@ -1,4 +1,5 @@
 //! Opens a restic repository with its password, so that the owner takes files from the web page.
+//! A part of an encrypted off-site copy opens in the same way, as `BUCKET/.encrypted`.
 //!
 //! This front end never writes. Each request runs on a thread of its own at low priority, and a
 //! board on which no backup is open holds nothing. `docs/developing/http.md` lists the requests.
@@ -9,11 +10,17 @@
 //! | `route`, `request`, `response`, `error` | HTTP |
 //! | `unlock`, `session` | the password; the backups that are open |
 //! | `store`, `repository`, `table` | the files in the ring; snapshots and the index |
-//! | `pack`, `reader`, `walk` | blocks, blobs and trees |
+//! | `pack`, `blob` | blocks, blobs and trees |
+//! | `copy` | an encrypted copy |
+//! | `backup`, `day`, `reader`, `walk` | the days, folders and files of either kind |
 //! | `listing`, `search` | days, folders, versions and names |
 //! | `download`, `archive` | a file; a folder as a ZIP archive |
 
 mod archive;
+mod backup;
+mod blob;
+mod copy;
+mod day;
 mod download;
 mod error;
 mod listing;

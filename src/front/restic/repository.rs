@@ -12,6 +12,7 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 
 use roundel_base::sync::lock;
 
+use crate::day::Day;
 use crate::error::{Error, check_memory};
 use crate::store::{Listed, Store};
 use crate::table::Table;
@@ -54,13 +55,6 @@ pub(crate) struct Index {
     files: Option<Vec<Listed>>,
     /// A file could not be read, so a blob that is not in the table may exist.
     pub(crate) is_partial: bool,
-}
-
-/// A snapshot with its id. The page calls it a day.
-#[derive(Clone)]
-pub(crate) struct Day {
-    pub(crate) id: Hash,
-    pub(crate) snapshot: Arc<Snapshot>,
 }
 
 impl Repository {

@@ -16,15 +16,19 @@ use roundel_service::stream::{StreamAnswer, StreamRequest};
 use roundel_service::{Service, race};
 
 use crate::archive::Archive;
+use crate::backup::Backup;
+use crate::copy::EncryptedCopy;
+use crate::day::Day;
 use crate::download::Download;
 use crate::error::Error;
 use crate::reader::Reader;
-use crate::repository::{Day, Repository};
+use crate::repository::Repository;
 use crate::request::{Query, read_password};
 use crate::response::{Response, respond};
 use crate::session::Session;
 use crate::store::Store;
 use crate::unlock::unlock;
+use crate::wire::cipher::Key;
 use crate::{ROOT, ResticFrontEnd, listing, search};
 
 /// A request waits this long for one of the others to end.
@@ -42,6 +46,12 @@ enum Read {
         is_head: bool,
     },
     Archive,
+}
+
+/// What a password has unlocked. A repository loads its index only once there is room for it.
+enum Unlocked {
+    Restic(Store, Key),
+    Copy(Arc<EncryptedCopy>),
 }
 
 /// A request of the owner.
@@ -153,16 +163,26 @@ impl Call<'_> {
         let work = async move |response: &mut Response| {
             let (state, _permit) = (service.front_ends().get::<ResticFrontEnd>(), permit);
             let store = Store::new(&service, place.clone());
-            let key = unlock(&store, &password).await;
+            let unlocked = match place.is_copy() {
+                true => (EncryptedCopy::unlock(store, &password).await)
+                    .map(Arc::new)
+                    .map(Unlocked::Copy),
+                false => (unlock(&store, &password).await).map(|it| Unlocked::Restic(store, it)),
+            };
             drop(password);
-            if matches!(key, Err(Error::WrongPassword)) {
+            if matches!(unlocked, Err(Error::WrongPassword | Error::WrongSecret)) {
                 lock(&state.attempts).count_failure(service.now().time);
             }
-            let key = key?;
+            let unlocked = unlocked?;
             if state.sessions.find(&owner, &place).is_none() {
                 state.sessions.make_room()?;
-                let repository = Repository::open(store, key).await?;
-                state.sessions.add(owner, place, repository);
+                let backup = match unlocked {
+                    Unlocked::Copy(copy) => Backup::Copy(copy),
+                    Unlocked::Restic(store, key) => {
+                        Backup::Restic(Arc::new(Repository::open(store, key).await?))
+                    }
+                };
+                state.sessions.add(owner, place, backup);
             }
             response.begin(StreamAnswer::new(200, "application/json", ""));
             response.line(&json!({"open": true})).await;
@@ -186,7 +206,7 @@ impl Call<'_> {
                 return Ok(());
             };
             if let Ok(day) = query.day() {
-                if error.is_damage() && session.repository.has_expired(day).await {
+                if error.is_damage() && session.backup.has_expired(day).await {
                     error = Error::NoSuchDay;
                 }
                 if (is_saved && !matches!(error, Error::Range(_))) || error.is_damage() {
@@ -211,11 +231,11 @@ async fn run(
     read: Read,
     response: &mut Response,
 ) -> Result<(), Error> {
-    let repository = &session.repository;
-    let reader = &mut Reader::new(repository.clone());
-    let day = async || repository.day(query.day()?).await;
+    let backup = &session.backup;
+    let reader = &mut Reader::new(backup);
+    let day = async || backup.day(query.day()?).await;
     match read {
-        Read::Days => listing::days(repository, response).await,
+        Read::Days => listing::days(backup, response).await,
         Read::Folder => {
             listing::folder(reader, &day().await?, query.folder().as_deref(), response).await
         }

@@ -16,8 +16,8 @@ use roundel_service::Service;
 use roundel_service::owner::OwnerSession;
 use roundel_service::stream::GRANT_PERIOD;
 
+use crate::backup::Backup;
 use crate::error::Error;
-use crate::repository::Repository;
 use crate::store::Place;
 use crate::wire::Hash;
 
@@ -40,7 +40,7 @@ pub(crate) struct Sessions {
 pub(crate) struct Session {
     owner: OwnerSession,
     place: Place,
-    pub(crate) repository: Arc<Repository>,
+    pub(crate) backup: Backup,
     used_at: Mutex<Time>,
     is_closed: watch::Sender<bool>,
     downloads: AtomicUsize,
@@ -76,12 +76,12 @@ impl Sessions {
         Ok(())
     }
 
-    pub(crate) fn add(&self, owner: OwnerSession, place: Place, repository: Repository) {
+    pub(crate) fn add(&self, owner: OwnerSession, place: Place, backup: Backup) {
         lock(&self.open).push(Arc::new(Session {
             owner,
             place,
-            used_at: Mutex::new(repository.store.service.now().time),
-            repository: Arc::new(repository),
+            used_at: Mutex::new(backup.store().service.now().time),
+            backup,
             is_closed: watch::Sender::new(false),
             downloads: AtomicUsize::new(0),
             failures: Mutex::default(),
@@ -117,7 +117,7 @@ impl Sessions {
 impl Session {
     /// Postpones the end of the session.
     pub(crate) fn touch(&self) {
-        *lock(&self.used_at) = self.repository.store.service.now().time;
+        *lock(&self.used_at) = self.backup.store().service.now().time;
     }
 
     /// Returns a future that completes when the backup is closed.

@@ -16,12 +16,18 @@ const WINDOW: usize = 4;
 /// The most files in one of the folders `keys`, `snapshots` and `index`.
 const FILES_MAX: usize = 100_000;
 
-/// The folder of a repository.
+/// The folder of a repository, or of an encrypted copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) bucket: BucketName,
     /// Empty, or with its slash.
     pub(crate) prefix: String,
+}
+
+impl Place {
+    pub(crate) fn is_copy(&self) -> bool {
+        self.prefix == roundel_offsite::FOLDER
+    }
 }
 
 /// A file whose name is a hash.
@@ -36,7 +42,7 @@ pub(crate) struct Listed {
 pub(crate) struct Store {
     pub(crate) service: Service,
     pub(crate) objects: Objects<ServiceRing>,
-    place: Place,
+    pub(crate) place: Place,
 }
 
 impl Store {
@@ -87,13 +93,18 @@ impl Store {
     /// Returns the bytes of a file. A longer one than `bytes_max` counts as damaged.
     pub(crate) async fn read(&self, path: &str, bytes_max: u64) -> Result<Vec<u8>, Error> {
         let object = self.find(path).await?;
-        let size = object.size();
-        if size > bytes_max {
+        if object.size() > bytes_max {
             return Err(Error::Damaged);
         }
+        self.content(&object).await
+    }
+
+    /// Returns all bytes of an object.
+    pub(crate) async fn content(&self, object: &Object) -> Result<Vec<u8>, Error> {
+        let size = object.size();
         check_memory(size)?;
         let mut bytes = Vec::with_capacity(size as usize);
-        let mut reader = self.objects.reader(&object, 0..size);
+        let mut reader = self.objects.reader(object, 0..size);
         while let Some(block) = reader.next(WINDOW).await? {
             bytes.extend_from_slice(&block);
         }

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::day::{Day, Entry};
 use crate::error::Error;
-use crate::reader::{Entry, Reader};
+use crate::reader::Reader;
 use crate::wire::Hash;
 use crate::wire::tree::Tree;
 
@@ -11,7 +12,10 @@ use crate::wire::tree::Tree;
 const DEPTH_MAX: usize = 256;
 
 /// A position in a tree of folders. It enters only the folders that it is told to.
-pub(crate) struct Walk {
+pub(crate) struct Walk<'a> {
+    day: &'a Day,
+    /// The path of the first folder: empty, or with its slash.
+    start: &'a str,
     levels: Vec<Level>,
     /// The path of the last entry, from the first folder.
     path: String,
@@ -24,14 +28,16 @@ struct Level {
     path_bytes: usize,
 }
 
-impl Walk {
-    pub(crate) fn new(tree: Arc<Tree>) -> Self {
+impl<'a> Walk<'a> {
+    pub(crate) fn new(day: &'a Day, start: &'a str, tree: Arc<Tree>) -> Self {
         let level = Level {
             tree,
             next: 0,
             path_bytes: 0,
         };
         Walk {
+            day,
+            start,
             levels: vec![level],
             path: String::new(),
         }
@@ -63,7 +69,8 @@ impl Walk {
         if self.levels.len() == DEPTH_MAX {
             return Err(Error::TooLarge("the depth of this folder"));
         }
-        let tree = reader.tree(id).await?;
+        let path = format!("{}{}/", self.start, self.path);
+        let tree = reader.tree(self.day, &path, id).await?;
         self.path.push('/');
         self.levels.push(Level {
             tree,

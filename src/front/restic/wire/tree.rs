@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::{First, FormatError, Hash, name, time};
 
 /// The most entries in one folder.
-const NODES_MAX: usize = 500_000;
+pub(crate) const NODES_MAX: usize = 500_000;
 
 /// The entries of a folder, sorted by name.
 #[derive(Debug)]

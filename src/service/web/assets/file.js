@@ -44,6 +44,8 @@ let isComplete = false;
 let isGrid = false;
 /** The folder is a restic repository, whose parts are not among the rows. */
 let isBackup = false;
+/** That backup is an encrypted copy. */
+let isCopy = false;
 /** @type {?boolean} The user's choice for this bucket. Without one, a folder of mostly pictures is a grid. */
 let wantsGrid = null;
 /** The index of the first row that is shown. */
@@ -80,7 +82,7 @@ export function start() {
   byId('file-new-bucket').onclick = change.newBucket;
   byId('file-new-folder').onclick = () => change.newFolder(folder);
   byId('file-public').onclick = () => change.setPublic(folder.bucket, !currentBucket()?.public);
-  byId('file-open').onclick = () => unlock.open(repository.nameOf(folder));
+  byId('file-open').onclick = () => unlock.open(repository.nameOf(isCopy ? { ...folder, key: repository.ENCRYPTED } : folder));
   byId('file-drive').onclick = drive.connect;
   byId('file-layout').onclick = () => {
     wantsGrid = !isGrid;
@@ -175,15 +177,17 @@ async function list() {
     const found = folder.bucket === '' ? all.map(bucketRow).filter(matcher(text)) : [];
     const isRemoved = currentBucket()?.isRemoved;
     const repositoryOf = isRemoved ? async () => undefined : repository.finder(folder.bucket);
-    const [above, own] = currentBucket() ? await Promise.all([folder.key, `${folder.key}config`].map(repositoryOf)) : [];
+    const [above, own, copy] = currentBucket() ? await Promise.all([folder.key, `${folder.key}config`, folder.key + repository.ENCRYPTED].map(repositoryOf)) : [];
     if (mine !== loads) return;
     if (above !== undefined) return location.replace(`#/${routeOf({ ...folder, key: above })}`);
     // An emptied backup keeps its way back.
     const isEmptied = own === undefined && folder.key === '' && Boolean(retention.of(folder.bucket)) && await repository.wasRestic(folder.bucket);
     if (mine !== loads) return;
-    isBackup = own !== undefined || isEmptied;
-    say(byId('file-backup-text'), isEmptied ? 'The files of this backup were removed. Undo damage brings them back.' : 'This is a backup. Open it with its password to see its days and files.');
-    byId('file-open').hidden = isEmptied;
+    isCopy = own === undefined && copy !== undefined;
+    isBackup = own !== undefined || isEmptied || isCopy;
+    say(byId('file-backup-text'), isCopy ? 'This is an encrypted copy from another ring. Open it with the key from that ring’s recovery sheet, or its owner’s password.'
+      : isEmptied ? 'The files of this backup were removed. Undo damage brings them back.' : 'This is a backup. Open it with its password to see its days and files.');
+    byId('file-open').hidden = isEmptied && !isCopy;
     if (isBackup || !currentBucket()) earlier.leave();
     else if (isRemoved) earlier.enter();
     for await (const page of currentBucket() && !(isBackup && isRemoved) ? rowsOf(folder, text, earlier.current()) : []) {

@@ -4,6 +4,7 @@ import { Failure } from './wire.js';
 import { count, keyText, make, many, say } from './word.js';
 import { button, byId, render, report } from './dom.js';
 import { sort } from './listing.js';
+import { copyOf } from './repository.js';
 import { tableRow } from './row.js';
 import { isPicture } from './thumbnail.js';
 import { dateOf, labelsOf, showVersions } from './version.js';
@@ -77,7 +78,7 @@ export function load() {
   search.value = '';
   byId('opened').hidden = backup === '';
   byId('backup-list').hidden = backup !== '';
-  say(byId('opened-title'), keyText(backup, 60));
+  say(byId('opened-title'), keyText(copyOf(backup) ?? backup, 60));
   return backup === '' ? computers.load() : list();
 }
 
@@ -174,11 +175,14 @@ const fromHome = (whole) => (whole.startsWith(home) ? whole.slice(home.length) :
 
 function showControls() {
   const all = days ?? [];
+  const copy = copyOf(backup);
   byId('opened-locked').hidden = days !== null;
   byId('opened-close').hidden = days === null;
   byId('opened-content').hidden = all.length === 0;
   report('opened-note', days === null ? '' : [all.length === 0 && !summary.unreadable && 'Nothing has been backed up here yet.',
-    summary.unreadable && `${many(summary.unreadable, 'day')} cannot be read. Switch all boards on. If that does not help, the backup is damaged.`,
+    summary.unreadable && `${many(summary.unreadable, 'day')} cannot be read. Switch all boards on. If that does not help, ${copy ? 'they are damaged, or have another key' : 'the backup is damaged'}.`,
+    // The keeper chooses a bucket's name. Only what the source has encrypted proves what is in it.
+    copy && all.length > 0 && !copy.endsWith(`.${all[0].folder}`) && `This is the copy of ${keyText(all[0].folder, 63)}.`,
     ring.hasOffline() && 'A board is offline, so the newest days may be missing.',
     dayOf(day)?.may_lack_files && `The backup of this day may lack files. The last good one is of ${dateOf(dayOf(summary.chosen))}.`].filter(Boolean).join(' '));
   render(daySelect, all, () => labelsOf(all).map((label, at) => make('option', { value: all[at].day }, label)));

@@ -1,4 +1,4 @@
-// The restic repositories among the files. Files shows each as one backup, and none of its parts.
+// The restic repositories and encrypted copies among the files. Files shows each as one backup, and none of its parts.
 
 import { call } from './wire.js';
 
@@ -8,6 +8,17 @@ import { call } from './wire.js';
 const PART = /^(?:(?:data|index|keys|locks|snapshots)\/|config$|roundel-report\.txt$)/;
 /** The name of a file that restic or the job writes. */
 export const OWN_FILE = /^(?:(?:data\/[\da-f]{2}|index|keys|locks|snapshots)\/[\da-f]{64}|config|roundel-report\.txt)$/;
+/** The folder of an encrypted off-site copy, at the top of its bucket. */
+export const ENCRYPTED = '.encrypted/';
+
+/**
+ * Returns whether a bucket holds an encrypted copy.
+ * @param {string} bucket
+ */
+async function isEncrypted(bucket) {
+  const page = await call('list_objects', { bucket, prefix: `${ENCRYPTED}key.`, limit: 20, degraded: true }).catch(() => null);
+  return page?.objects.some((/** @type {{key: string}} */ it) => /^\.encrypted\/key\.[\da-f]{32}$/.test(it.key)) ?? false;
+}
 
 /**
  * Returns whether a folder is a repository.
@@ -37,7 +48,7 @@ export async function wasRestic(bucket, folder = '') {
 const candidates = (key) => [...key.matchAll(/^|\//g)].map((it) => key.slice(0, it.index + it[0].length)).filter((root) => PART.test(key.slice(root.length)));
 
 /**
- * Returns a function that finds the repository of which a key is a part. It asks the board once for each folder.
+ * Returns a function that finds the repository or the encrypted copy of which a key is a part. It asks the board once for each folder.
  * @param {string} bucket
  * @returns {(key: string) => Promise<string | undefined>}
  */
@@ -45,6 +56,10 @@ export function finder(bucket) {
   /** @type {Map<string, Promise<boolean>>} */
   const known = new Map();
   return async (key) => {
+    if (key.startsWith(ENCRYPTED)) {
+      if (!known.has(ENCRYPTED)) known.set(ENCRYPTED, isEncrypted(bucket));
+      if (await known.get(ENCRYPTED)) return '';
+    }
     for (const root of candidates(key)) {
       if (!known.has(root)) known.set(root, isRestic(bucket, root));
       if (await known.get(root)) return root;
@@ -58,3 +73,9 @@ export function finder(bucket) {
  * @param {Place} folder
  */
 export const nameOf = ({ bucket, key }) => `${bucket}/${key}`.slice(0, -1);
+
+/**
+ * Returns the bucket of the encrypted copy that a board opens by this name, if it is one.
+ * @param {string} name
+ */
+export const copyOf = (name) => /^([^/]+)\/\.encrypted$/.exec(name)?.[1];

@@ -4,9 +4,14 @@ import { Failure } from './wire.js';
 import { keyText, say } from './word.js';
 import { byId } from './dom.js';
 import { ask, edit } from './dialog.js';
+import { copyOf } from './repository.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
 import * as snapshot from './snapshot.js';
+
+const CLOSING = 'when you choose Close or log out, or after 15 minutes without use.';
+const BACKUP_HINT = `This board sees the password, and can read the backup while it is open. It stores neither, and closes the backup ${CLOSING}`;
+const COPY_HINT = `Both belong to the ring that made the copy. This board sees what you type, and can read the copy while it is open. It stores neither, and closes the copy ${CLOSING}`;
 
 /**
  * Shows a backup, and asks for its password unless it is open.
@@ -17,11 +22,12 @@ export async function open(backup, show = () => router.go(snapshot.routeOf(backu
   await owner.look();
   if (!owner.current().owner) return owner.enter();
   if ((await snapshot.stateOf(backup).catch(() => null))?.open) return show();
+  const copy = copyOf(backup);
   edit({
-    title: `Open ${keyText(backup, 60)}`,
+    title: `Open ${keyText(copy ?? backup, 60)}`,
     word: 'Open',
-    fields: [{ name: 'password', label: 'Password from the recovery sheet', type: 'password', isOptional: true,
-      hint: 'This board sees the password, and can read the backup while it is open. It stores neither, and closes the backup when you choose Close or log out, or after 15 minutes without use.' },
+    fields: [{ name: 'password', label: copy ? 'The key from the recovery sheet, or the owner’s password' : 'Password from the recovery sheet', type: 'password', isOptional: true,
+      hint: copy ? COPY_HINT : BACKUP_HINT },
     { name: 'shown', label: 'Show the password', type: 'checkbox' }],
     async submit({ password }) {
       say(byId('form-go'), 'Opening …');
