@@ -120,6 +120,12 @@ impl Backups<'_> {
         }
         let (kind, (good_ms, files, bytes)) = match (&evidence.report, &evidence.repository) {
             (Some(it), _) => (Kind::Job, (it.good_ms, it.files, it.bytes)),
+            // The report in a copy is encrypted, and is written after a failed run too.
+            (None, Some(_)) if site.is_some() => {
+                let time_ms = self.total(bucket, "snapshots/").await?;
+                let time_ms = time_ms.and_then(|it| it.written_ms);
+                (Kind::Restic, (time_ms, None, self.sum(bucket).await?.2))
+            }
             (None, Some(_)) => {
                 let (time_ms, _, bytes) = self.sum(bucket).await?;
                 match record.has_job {
@@ -198,12 +204,7 @@ impl Backups<'_> {
         let total = match kept.filter(|it| began < it.1) {
             Some((total, _)) => total,
             None => {
-                let now_ms = service.ring_time_ms().await.unwrap_or(u64::MAX);
-                let (objects, mut total, mut pages) = (self.objects(), Total::default(), 0);
-                while pages < PAGES_MAX && total.add_page(&objects, bucket, "", now_ms).await? {
-                    pages += 1;
-                }
-                let (total, now) = ((pages < PAGES_MAX).then_some(total), service.now().time);
+                let (total, now) = (self.total(bucket, "").await?, service.now().time);
                 let until = now + REUSE_TIME_MAX.min(now.since(began) * REUSE_FACTOR);
                 lock(&self.state.totals).insert(bucket.clone(), (total.clone(), until));
                 total
@@ -212,6 +213,16 @@ impl Backups<'_> {
         Ok(total.map_or_else(Default::default, |it| {
             (it.written_ms, Some(it.files), Some(it.bytes))
         }))
+    }
+
+    /// Adds up a folder. Returns `None` if it has too many files.
+    async fn total(&self, bucket: &BucketName, folder: &str) -> Result<Option<Total>, ObjectError> {
+        let now_ms = self.service.ring_time_ms().await.unwrap_or(u64::MAX);
+        let (objects, mut total, mut pages) = (self.objects(), Total::default(), 0);
+        while pages < PAGES_MAX && total.add_page(&objects, bucket, folder, now_ms).await? {
+            pages += 1;
+        }
+        Ok((pages < PAGES_MAX).then_some(total))
     }
 }
 
