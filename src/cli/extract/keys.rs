@@ -1,7 +1,7 @@
 //! Writes the keys and definitions of an extraction in the format of `roundel backup`.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -9,17 +9,80 @@ use std::path::Path;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
+use serde_json::value::RawValue;
 
 use super::Report;
 use crate::backup::{self, Header, Trailer};
 use crate::export::line;
 use roundel_base::item::{Item, Key, Value};
+use roundel_base::limit;
 use roundel_base::merge::{self, Kind};
+use roundel_base::object::BucketName;
+use roundel_offsite::Entry;
 use roundel_proto::board::stored_strong_keys;
 use roundel_proto::program::Definitions;
 use roundel_runtime::store::extract::{Extraction, Source};
 
 const OMITTED: &str = "locks and keys that expire; credentials, S3 keys, sites and the council";
+
+/// The backup of the keys in one bucket of an encrypted copy. They belong to another ring, so they
+/// stay apart from the keys of the disk's own.
+pub(super) struct KeyExport {
+    file: BufWriter<File>,
+    count: u64,
+}
+
+impl KeyExport {
+    /// Creates `to/keys/BUCKET.jsonl`.
+    pub(super) fn create(to: &Path, bucket: &BucketName) -> io::Result<Self> {
+        fs::create_dir_all(to.join("keys"))?;
+        let mut file = create(&to.join(format!("keys/{bucket}.jsonl")))?;
+        let header = Header {
+            backup: backup::FORMAT,
+            created: String::new(),
+            omitted: vec!["locks and keys that expire; scripts and settings".to_owned()],
+            program: backup::Program::new(),
+        };
+        writeln!(file, "{}", line(&header))?;
+        Ok(KeyExport { file, count: 0 })
+    }
+
+    /// Adds a key, whose value has been written to `path`.
+    pub(super) fn add(
+        &mut self,
+        entry: &Entry,
+        path: &Path,
+        report: &mut Report,
+    ) -> io::Result<()> {
+        if entry.header("x-amz-meta-expires-ms").is_some() {
+            return Ok(());
+        }
+        let key = Key::new(&entry.name).ok();
+        let Some(key) = key.filter(|_| entry.size <= limit::VALUE_BYTES_MAX as u64) else {
+            return report.add_problem(&format!("{}: no ring can store this key", entry.name));
+        };
+        let bytes = fs::read(path)?;
+        let is_json = entry.header("content-type") == Some("application/json")
+            && serde_json::from_slice::<&RawValue>(&bytes).is_ok();
+        let value = match is_json {
+            true => Value::Json(bytes.into()),
+            false => Value::Binary(bytes.into()),
+        };
+        (self.count, report.keys) = (self.count + 1, report.keys + 1);
+        write_item(
+            &mut self.file,
+            &key,
+            &value,
+            entry.header("x-amz-meta-type"),
+        )
+    }
+
+    pub(super) fn finish(mut self, complete: bool) -> io::Result<()> {
+        let end = self.count;
+        writeln!(self.file, "{}", line(&Trailer { end, complete }))?;
+        self.file.flush()
+    }
+}
 
 /// Writes the backup. It has the secrets of devices, so only its owner may read it.
 pub(super) fn write(
@@ -28,14 +91,10 @@ pub(super) fn write(
     path: &Path,
     report: &mut Report,
 ) -> io::Result<()> {
-    let file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    let mut file = BufWriter::new(file);
+    let mut file = create(path)?;
     let (header, is_whole) = (header(&sources)?, sources.iter().any(|it| it.is_whole));
     writeln!(file, "{}", line(&header))?;
+    let earlier = report.keys;
     let has_rows = sources.iter().any(|it| !it.rows.is_empty());
     let logs = sources
         .into_iter()
@@ -51,7 +110,12 @@ pub(super) fn write(
             break;
         } else if let Some(value) = record.value.filter(|_| !strong.contains_key(&key)) {
             let value = merge::shown(value, &record.version);
-            write_item(&mut file, &key, &value, merge::kind_of(&record.version))?;
+            write_item(
+                &mut file,
+                &key,
+                &value,
+                merge::kind_of(&record.version).map(Kind::as_str),
+            )?;
             report.keys += 1;
         }
     }
@@ -59,9 +123,15 @@ pub(super) fn write(
         write_item(&mut file, key, value, None)?;
         report.keys += 1;
     }
-    let (end, complete) = (report.keys, is_whole);
+    let (end, complete) = (report.keys - earlier, is_whole);
     writeln!(file, "{}", line(&Trailer { end, complete }))?;
     file.flush()
+}
+
+fn create(path: &Path) -> io::Result<BufWriter<File>> {
+    let mut options = File::options();
+    let file = options.write(true).create_new(true).mode(0o600).open(path);
+    file.map(BufWriter::new)
 }
 
 fn header(sources: &[Source]) -> io::Result<Header> {
@@ -85,7 +155,7 @@ fn write_item(
     file: &mut impl Write,
     key: &Key,
     value: &Value,
-    kind: Option<Kind>,
+    kind: Option<&str>,
 ) -> io::Result<()> {
     let value = match value {
         Value::Json(text) => format!(
@@ -94,7 +164,7 @@ fn write_item(
         ),
         Value::Binary(bytes) => format!("\"value_base64\":\"{}\"", STANDARD.encode(bytes)),
     };
-    let kind = kind.map(|it| format!(",\"type\":\"{}\"", it.as_str()));
+    let kind = kind.map(|it| format!(",\"type\":{}", json!(it)));
     writeln!(
         file,
         "{{\"key\":{},{value}{}}}",

@@ -4,13 +4,17 @@
 //! |---|---|
 //! | `source` | finds the stores, and checks that they may be read together |
 //! | `files` | writes the files, and the content that no record names |
+//! | `target` | writes one file |
+//! | `encrypted` | opens the encrypted copies that the disk keeps for another ring |
 //! | `keys` | writes the keys and definitions as a backup |
 //! | `copy` | copies a damaged store, for the card's scripts |
 
 pub(crate) mod copy;
+mod encrypted;
 mod files;
 mod keys;
 mod source;
+mod target;
 mod version;
 
 use std::fs::{self, DirBuilder, File};
@@ -20,6 +24,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use self::encrypted::Copies;
 use self::version::Selection;
 use crate::failure::{Failure, Kind};
 use crate::file::download::unwritable;
@@ -39,6 +44,8 @@ files/BUCKET/KEY, backup.jsonl for `roundel restore`, and report.txt. \
 A file with gaps ends in .partial, and \
 content whose name is lost goes to unnamed/. Files that were removed go to other/. \
 Several disks of one ring fill each other's gaps.
+An encrypted off-site copy needs the key from its recovery sheet, or the password of its ring's \
+owner. A terminal asks for that. Backups of restic need neither.
 The exit code is 1 if anything was damaged.
 Examples:
   sudo roundel extract /mnt/disk --list
@@ -63,6 +70,9 @@ pub(crate) struct Args {
     /// Take the removed and replaced versions instead of the files. Each name ends in its time.
     #[arg(long, conflicts_with = "as_of")]
     versions: bool,
+    /// Read the key or the password of an encrypted off-site copy from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
     /// Combine the stores of different rings.
     #[arg(long)]
     merge: bool,
@@ -85,6 +95,10 @@ struct Report {
     old_versions: u64,
     /// The files and keys in the folder `other`.
     other: u64,
+    /// The files in the folder `unverified`.
+    unverified: u64,
+    /// The buckets that are written without decrypting them.
+    encrypted: Vec<String>,
     keys: u64,
     problems: u64,
     #[serde(skip)]
@@ -100,6 +114,8 @@ impl Report {
             unnamed: 0,
             old_versions: 0,
             other: 0,
+            unverified: 0,
+            encrypted: Vec::new(),
             keys: 0,
             problems: 0,
             file,
@@ -112,20 +128,28 @@ impl Report {
     }
 }
 
-/// A temporary directory, which is removed on drop.
-struct Scratch(PathBuf);
+/// A temporary directory, which is removed on drop. So are the folders that were created for it,
+/// if they are empty.
+struct Scratch {
+    path: PathBuf,
+    created: Vec<PathBuf>,
+}
 
 impl Scratch {
     fn create(parent: &Path) -> io::Result<Self> {
+        let missing = parent.ancestors().take_while(|it| !it.exists());
+        let created = missing.map(Path::to_owned).collect();
         let path = parent.join(format!(".roundel-extract-{}", std::process::id()));
+        fs::create_dir_all(parent)?;
         DirBuilder::new().mode(0o700).create(&path)?;
-        Ok(Scratch(path))
+        Ok(Scratch { path, created })
     }
 }
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        let _ = fs::remove_dir_all(&self.path);
+        let _ = self.created.iter().try_for_each(fs::remove_dir);
     }
 }
 
@@ -137,8 +161,7 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let (stores, _locks) = source::find_stores(&args.directories)?;
     let to = args.to.clone().unwrap_or_else(std::env::temp_dir);
     source::check_outside(&to, &args.directories)?;
-    fs::create_dir_all(&to).map_err(unwritable)?;
-    if !args.list && fs::read_dir(&to).map_err(unwritable)?.next().is_some() {
+    if !args.list && to.exists() && fs::read_dir(&to).map_err(unwritable)?.next().is_some() {
         let what = format!("{} is not empty", shown(&to));
         return Err(Failure::usage(
             what,
@@ -146,7 +169,7 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         ));
     }
     let scratch = Scratch::create(&to).map_err(unwritable)?;
-    let mut data = Extraction::new(&scratch.0).map_err(unwritable)?;
+    let mut data = Extraction::new(&scratch.path).map_err(unwritable)?;
     let (mut sources, mut damaged) = (Vec::new(), Vec::new());
     for store in &stores {
         let found = data.add(store).map_err(unwritable)?;
@@ -167,14 +190,16 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         (None, true) => Selection::Old,
         (None, false) => Selection::Current,
     };
-    files::check_prefix(&data, (prefix, selection), has_other)
+    let password_file = args.password_file.as_deref();
+    let mut copies = encrypted::unlock(&data, (prefix, selection), password_file)?;
+    files::check_prefix((&data, &copies), (prefix, selection), has_other)
         .inspect_err(|_| damaged.iter().for_each(|text| note(text)))?;
     if args.list {
         damaged.iter().for_each(|text| note(text));
-        return files::list(&data, (prefix, selection), args.json, out);
+        return files::list((&data, &mut copies), (prefix, selection), args.json, out);
     }
     let report = write(
-        (&mut data, has_other),
+        (&mut data, has_other, copies),
         sources,
         &damaged,
         (prefix, selection),
@@ -187,9 +212,20 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
             "left out {versions}; --as-of and --versions extract them"
         ));
     }
-    match args.json {
+    conclude(&report, &to, args.json, out)
+}
+
+/// Prints the totals, and fails if there was a problem.
+fn conclude(report: &Report, to: &Path, is_json: bool, out: &mut Out) -> Result<(), Failure> {
+    if report.unverified > 0 {
+        note(&format!(
+            "unverified/ has {} that the inventory of an encrypted copy does not list",
+            counted(report.unverified, "file")
+        ));
+    }
+    match is_json {
         true => writeln!(out, "{}", serde_json::json!(report))?,
-        false => writeln!(out, "{} to {}", summary(&report), shown(&to))?,
+        false => writeln!(out, "{} to {}", summary(report), shown(to))?,
     }
     match report.problems {
         0 => Ok(()),
@@ -210,7 +246,7 @@ fn describe_damage(source: &Source) -> String {
 }
 
 fn write(
-    (data, has_other): (&mut Extraction, bool),
+    (data, has_other, mut copies): (&mut Extraction, bool, Copies),
     sources: Vec<Vec<Source>>,
     damaged: &[String],
     (prefix, selection): (&str, Selection),
@@ -220,7 +256,11 @@ fn write(
     damaged
         .iter()
         .try_for_each(|text| report.add_problem(text))?;
-    files::write_all(data, (prefix, selection), &to.join("files"), &mut report)?;
+    files::write_all((data, &mut copies), (prefix, selection), to, &mut report)?;
+    for bucket in &copies.locked {
+        writeln!(report.file, "{bucket} is still encrypted")?;
+    }
+    report.encrypted = copies.locked;
     if prefix.is_empty() {
         let sources = sources.into_iter().flatten().collect();
         keys::write(data, sources, &to.join("backup.jsonl"), &mut report)?;
@@ -245,9 +285,9 @@ fn write_other(data: &mut Extraction, prefix: &str, to: &Path) -> io::Result<u64
     fs::create_dir(to)?;
     let mut report = Report::create(to)?;
     files::write_all(
-        data,
+        (data, &mut Copies::default()),
         (prefix, Selection::Current),
-        &to.join("files"),
+        to,
         &mut report,
     )?;
     if prefix.is_empty() {

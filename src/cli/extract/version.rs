@@ -49,6 +49,29 @@ fn records(
         .filter(move |it| name_and_id(it).is_some_and(|it| it.0 == name))
 }
 
+/// Returns the names with this prefix of `BUCKET/KEY` that have a record. They may repeat.
+pub(super) fn names(
+    data: &Extraction,
+    prefix: &str,
+) -> impl Iterator<Item = io::Result<ObjectName>> + use<> {
+    let all = [key::OBJECTS, LOG, TRASH].map(|it| data.items(&own_prefix(it, prefix)));
+    let name = |item: Item| Some(name_and_id(&item)?.0);
+    (all.into_iter().flatten()).filter_map(move |it| it.map(name).transpose())
+}
+
+/// Returns up to `most` different objects that a name has or had, the current one first.
+pub(super) fn all_objects(data: &Extraction, name: &ObjectName, most: usize) -> Vec<Object> {
+    let (letters, mut all) = ([key::OBJECTS, LOG, TRASH], Vec::new());
+    for item in letters.into_iter().flat_map(|it| records(data, it, name)) {
+        let object = (item.record.value.as_ref()).and_then(|it| history::object_of(&item.key, it));
+        all.extend(object.flatten().filter(|it| !all.contains(it)));
+        if all.len() == most {
+            break;
+        }
+    }
+    all
+}
+
 /// Returns the key of the record that a read of a name finds, now or at a time.
 fn state(data: &Extraction, name: &ObjectName, time: Option<Stamp>) -> Option<(VersionId, Key)> {
     let is_lookup = |it: &Item| it.record.value.as_ref().is_some_and(Head::is_lookup);
