@@ -21,7 +21,7 @@ const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup
     restic.js snapshot.js unlock.js drive.js sheet.js computer.js computers.js total.js summary.js \
     setup.js listing.js viewer.js job.js transfer.js equal.js undo.js upload.js change.js \
     earlier.js menu.js exif.js thumbnail.js row.js file.js version.js opened.js site-form.js \
-    site-copy.js site.js remedy.js verdict.js page.js";
+    site-key.js site-copy.js site-state.js site.js remedy.js verdict.js page.js";
 
 fn read(name: &str) -> Result<String, String> {
     let path = Path::new(SOURCES).join(name);

@@ -20,6 +20,7 @@ import { byId, quoted, report } from './dom.js';
  * @property {(values: Values) => boolean} [when] Whether the field applies.
  * @typedef {object} Form
  * @property {string} title
+ * @property {string[]} [texts] Paragraphs above the fields.
  * @property {Field[]} fields
  * @property {(values: Values) => Promise<unknown>} submit
  * @property {string} [word] The label of the main button.
@@ -145,7 +146,7 @@ let isFormChanged = () => false;
 protect('form', () => isFormChanged());
 
 /** @param {Form} form */
-export function edit({ title, fields, submit, word = 'Save', remove }) {
+export function edit({ title, texts = [], fields, submit, word = 'Save', remove }) {
   const rows = fields.map(rowOf);
   const values = () => Object.fromEntries(fields.map((field, at) => [field.name, valueOf(field, rows[at])]));
   const update = () => fields.forEach((field, at) => {
@@ -155,7 +156,7 @@ export function edit({ title, fields, submit, word = 'Save', remove }) {
   });
   const initial = JSON.stringify(values());
   isFormChanged = () => JSON.stringify(values()) !== initial;
-  byId('form-fields').replaceChildren(...rows);
+  byId('form-fields').replaceChildren(...texts.map((text) => make('p', {}, text)), ...rows);
   byId('form-fields').oninput = () => {
     report('form-fault', '');
     update();

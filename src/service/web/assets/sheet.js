@@ -1,4 +1,4 @@
-// The recovery sheet of a backup, and the owner's confirmation that she has it.
+// The dialog of recovery sheets with the owner's confirmation that she has one, and the sheet of a backup.
 
 import { call } from './wire.js';
 import { make, say } from './word.js';
@@ -12,9 +12,22 @@ const [TAG, SIGNATURE] = ['restored/CACHEDIR.TAG', 'Signature: 8a477f597d28d1727
 const [MARK_SH, MARK_PS] = [`mkdir -p restored; echo '${SIGNATURE}' >${TAG}`, `New-Item -Force ${TAG} -Value '${SIGNATURE}'`];
 
 const RESTIC = 'restic --cacert roundel-ca.crt';
+export const MOUNT = 'sudo mount -o ro /dev/sdb1 /mnt';
+
+/**
+ * @typedef {object} Sheet
+ * @property {string} title
+ * @property {Node[]} parts
+ * @property {{task: string, answer: string, revokes?: boolean, confirm: () => Promise<unknown>}} [question] Unless she has confirmed it.
+ */
 
 /** @param {string} text */
-const paragraph = (text) => make('p', {}, ...quoted(text));
+export const paragraph = (text) => make('p', {}, ...quoted(text));
+
+/** @param {string[]} lines */
+export const commands = (...lines) => make('pre', { class: 'mono result' }, lines.join('\n'));
+
+export const madeOn = () => `Made on ${new Date().toLocaleDateString('en-GB', { dateStyle: 'long' })}.`;
 
 /** @type {Map<string, {access_key: string, secret_key: string}>} A sheet's key can only read, and stays valid for the printed sheet. */
 const readers = new Map();
@@ -36,7 +49,15 @@ export async function openSheet(bucket) {
   const [backup, known] = [await inventory.find(bucket), readers.get(bucket)];
   const key = known && backup?.keys.some((it) => it.access_key === known.access_key && !it.exposed) ? known : await access.makeBackupKey(bucket, 'read');
   readers.set(bucket, key);
-  showSheet(bucket, backup, { AWS_ACCESS_KEY_ID: key.access_key, AWS_SECRET_ACCESS_KEY: key.secret_key, RESTIC_REPOSITORY: `s3:https://${access.host()}/${bucket}` });
+  const revokes = exposedSheetKeys(backup).length > 0;
+  // During the set-up, the job has not reported yet.
+  const isDue = backup && (backup.needs_sheet || revokes || (!backup.job && backup.state === 'waiting'));
+  showSheet({
+    title: `Recovery sheet: ${bucket}`,
+    parts: partsOf(bucket, backup, { AWS_ACCESS_KEY_ID: key.access_key, AWS_SECRET_ACCESS_KEY: key.secret_key, RESTIC_REPOSITORY: `s3:https://${access.host()}/${bucket}` }),
+    question: isDue ? { task: 'Print or copy this sheet, write the password on it, and put it away. You are reminded until you confirm that.',
+      answer: 'I have the sheet, with the password', revokes, confirm: () => confirmSheet(bucket, backup) } : undefined,
+  });
 }
 
 /**
@@ -44,14 +65,10 @@ export async function openSheet(bucket) {
  * @param {import('./inventory.js').Backup | undefined} backup
  * @param {Record<string, string>} variables
  */
-function showSheet(bucket, backup, variables) {
-  const dialog = /** @type {HTMLDialogElement} */ (byId('sheet'));
-  /** @param {string[]} lines */
-  const commands = (...lines) => make('pre', { class: 'mono result' }, lines.join('\n'));
+function partsOf(bucket, backup, variables) {
   const restore = '--no-lock restore latest --target restored';
-  say(byId('sheet-title'), `Recovery sheet: ${bucket}`);
-  byId('sheet-texts').replaceChildren(
-    paragraph(`Keep this sheet safe, and away from the computer. Made on ${new Date().toLocaleDateString('en-GB', { dateStyle: 'long' })}.`),
+  return [
+    paragraph(`Keep this sheet safe, and away from the computer. ${madeOn()}`),
     ...backup?.job?.folders.length ? [make('p', {}, `The backup has ${backup.job.folders.join(', ')}${backup.computer ? ` of the computer ${backup.computer}` : ''}.`)] : [],
     make('p', { class: 'blank' }, 'Password of the backup:'),
     paragraph('Nothing can be restored without it. If you have not written it down yet, see below the line.'),
@@ -60,7 +77,7 @@ function showSheet(bucket, backup, variables) {
       `Under Backups, find \`${bucket}\`, and choose Open.`, 'Type the password above. Choose a day, and download a file, a folder or everything.'].map((it) => make('li', {}, ...quoted(it)))),
     ...(backup?.off_site ?? []).flatMap(({ site }) => [make('h3', {}, `After a fire or a theft: the copy at ${site}`),
       make('p', { class: 'blank' }, 'Where it is, and the password of its page:'),
-      paragraph(`On the network there, go to \`roundel.local\` and log in. Under Backups, choose Open on the one that ends in \`${bucket}\`. To get everything back, set up a new ring. Choose Invite a site under Sites on its page, Pair again on the page of ${site}, and then Restore everything.`)]),
+      paragraph(`On the network there, go to \`roundel.local\` and log in. Under Backups, choose Open on the one that ends in \`${bucket}\`. To get everything back, set up a new ring. Choose Invite a site under Sites on its page, Pair again on the page of ${site}, and then Restore everything. That needs the recovery sheet of your ring, or its password.`)]),
     make('div', { id: 'sheet-commands' },
       paragraph(`The computer keeps the password in \`roundel/backups/${backup?.state === 'copy' ? 'NAME' : bucket}/password\`, below \`~/.config\` or \`%LOCALAPPDATA%\`.`),
       make('h3', {}, 'If the page cannot open it'),
@@ -71,12 +88,23 @@ function showSheet(bucket, backup, variables) {
       paragraph('Your files appear in the folder `restored`, which is not backed up. Move what you need out of it, but not `CACHEDIR.TAG`, and then delete it: another restore overwrites it. For an earlier day, or if files are missing, run `restic --cacert roundel-ca.crt --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, get a new sheet under Backups.'),
       make('h3', {}, 'If only a disk is left'),
       paragraph(`Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. ${backup?.off_site.length ? `On the disk of the off-site copy, the backup has your ring’s name before its own, as in \`home.${bucket}\`. ` : ''}\`lsblk\` shows its largest partition, here \`sdb1\`:`),
-      commands('sudo mount -o ro /dev/sdb1 /mnt', `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', MARK_SH, `restic -r saved/files/${bucket} ${restore}`)));
-  // During the set-up, the job has not reported yet.
-  byId('sheet-question').hidden = !backup || !(backup.needs_sheet || exposedSheetKeys(backup).length > 0 || (!backup.job && backup.state === 'waiting'));
+      commands(MOUNT, `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', MARK_SH, `restic -r saved/files/${bucket} ${restore}`))];
+}
+
+/**
+ * Shows a sheet. It leaves the document when the dialog closes.
+ * @param {Sheet} sheet
+ */
+export function showSheet({ title, parts, question }) {
+  const dialog = /** @type {HTMLDialogElement} */ (byId('sheet'));
+  say(byId('sheet-title'), title);
+  byId('sheet-texts').replaceChildren(...parts);
+  byId('sheet-question').hidden = !question;
+  report('sheet-task', question?.task ?? '');
+  report('sheet-confirm', question?.answer ?? '');
   report('sheet-fault', '');
-  byId('sheet-revokes').hidden = exposedSheetKeys(backup).length === 0;
-  byId('sheet-confirm').onclick = () => confirmSheet(bucket, backup).then(() => dialog.close(), (error) => report('sheet-fault', error.message));
+  byId('sheet-revokes').hidden = !question?.revokes;
+  byId('sheet-confirm').onclick = () => question?.confirm().then(() => dialog.close(), (error) => report('sheet-fault', error.message));
   byId('sheet-print').onclick = () => print();
   byId('sheet-close').onclick = () => dialog.close();
   dialog.onclose = () => byId('sheet-texts').replaceChildren();

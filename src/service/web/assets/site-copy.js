@@ -5,14 +5,14 @@ import { duration, keyText } from './word.js';
 import { ask, edit } from './dialog.js';
 import { confirmShorter } from './retention.js';
 import { positive } from './site-form.js';
-import * as inventory from './inventory.js';
+import { editRestore } from './site-key.js';
 
 /** @typedef {import('./site-form.js').Site} Site */
 /** @typedef {import('./site-form.js').Copy} Copy */
 
 const GIGABYTE = 1e9;
 export const EVERYTHING = '*';
-const KEYS = 'keys:';
+export const KEYS = 'keys:';
 
 /** @param {string} share */
 export const isKeys = (share) => share.startsWith(KEYS);
@@ -23,20 +23,23 @@ export const shareText = (share) => ({ [EVERYTHING]: 'Everything', [KEYS]: 'Keys
 /**
  * Shares the whole ring, or changes what is left out.
  * @param {Site} site
+ * @param {() => unknown} onShared Runs once the dialog has closed, unless the ring was shared before.
  */
-export async function shareRing({ name, shares_ring: isShared, left_out: leftOut }) {
-  const [{ buckets }, { kept_buckets: copies }, backups] = await Promise.all([call('list_objects', {}), call('get_sites', {}), inventory.list()]);
+export async function shareRing({ name, shares_ring: isShared, left_out: leftOut }, onShared) {
+  const [{ buckets }, { kept_buckets: copies }] = await Promise.all([call('list_objects', {}), call('get_sites', {})]);
   /** @type {string[]} */
   const shares = [...new Set([...buckets.map((/** @type {{name: string}} */ it) => it.name).filter((/** @type {string} */ it) => !copies.includes(it)), ...leftOut, KEYS])];
-  /** @param {string} share */
-  const isEncrypted = (share) => backups.some((it) => it.bucket === share && it.kind !== 'files');
   edit({
     title: `Copy everything to ${name}`,
     word: isShared ? 'Save' : 'Copy everything',
     fields: [{ name: 'shares', type: 'set', value: shares.filter((it) => !leftOut.includes(it)),
-      label: `${name} gets these, and all that you add later. It can change nothing here.${isShared ? ' What you leave out now stays there until its owner accepts that.' : ''}`,
-      options: shares.map((it) => [it, `${shareText(it)}: ${isEncrypted(it) ? 'locked by its password' : `${name} can read this`}`]) }],
-    submit: (values) => call('set_site', { name, share: EVERYTHING, leave_out: shares.filter((it) => !values.shares.includes(it)) }),
+      label: `${name} gets these, and all that you add later. It can change nothing here. ${isShared ? 'What you leave out now stays there until its owner accepts that.'
+        : 'They are encrypted before they leave, so it sees only the buckets’ names, and sizes and times.'}`,
+      options: shares.map((it) => [it, shareText(it)]) }],
+    async submit(values) {
+      await call('set_site', { name, share: EVERYTHING, leave_out: shares.filter((it) => !values.shares.includes(it)) });
+      if (!isShared) setTimeout(onShared);
+    },
   });
 }
 
@@ -89,36 +92,41 @@ export const stop = (site, { share, restore: isRestore }) => ask(`Stop ${isResto
   ['What has arrived stays here, but is no longer updated.'], 'Stop', () => call(isRestore ? 'restore_copy' : 'set_copy', { site, share, stop: true }));
 
 /**
- * @param {string} site
+ * @param {Site} site
  * @param {Copy} copy The site's copy of the whole ring.
  */
 export function restoreRing(site, { held, held_parts: parts = [], earlier_ring: isEarlier }) {
-  const title = `Restore everything from ${site}`;
+  const title = `Restore everything from ${site.name}`;
+  const what = isEarlier ? 'This brings back your backups, files, keys and settings.' : 'This brings back the buckets that this ring lacks.';
   const text = `Nothing here is replaced: a bucket that has files gets its copy beside it, as NAME-restored.${isEarlier ? ' The off-site copy then goes on by itself.' : ''}`;
   /** @param {boolean} [isBefore] */
-  const start = (isBefore) => call('restore_copy', { site, share: EVERYTHING, before_change: isBefore });
-  if (!held) return ask(`${title}?`, [isEarlier ? 'This brings back your backups, files, keys and settings.' : 'This brings back the buckets that this ring lacks.', text], 'Restore', () => start());
-  return edit({
+  const start = (isBefore) => call('restore_copy', { site: site.name, share: EVERYTHING, before_change: isBefore });
+  if (!held && !site.encryption?.is_locked) return ask(`${title}?`, [what, text], 'Restore', () => start());
+  return editRestore(site, {
     title,
     word: 'Restore',
-    fields: [{ name: 'state', label: `Much of ${parts.join(', ')} was removed or replaced. Restore that`, hint: text,
-      options: [['before', 'As it was before the change'], ['latest', 'As it was last, with the change']] }],
-    submit: ({ state }) => start(state === 'before'),
+    texts: [what, text],
+    fields: held ? [{ name: 'state', label: `Much of ${parts.join(', ')} was removed or replaced. Restore that`,
+      options: [['before', 'As it was before the change, with the files added since'], ['latest', 'As it was last, with the change']] }] : [],
+    submit: ({ state }) => start(held ? state === 'before' : undefined),
   });
 }
 
 /** @param {Site} site */
-export function restoreOne({ name: site, remote_copies: copies }) {
-  edit({
-    title: `Restore one bucket from ${site}`,
+export function restoreOne(site) {
+  const { name, remote_copies: copies, remote_ring_copy: whole } = site;
+  /** @param {string} share The keys and scripts of a whole ring return only to their places. */
+  const hasTarget = (share) => !(whole && share === KEYS);
+  editRestore(site, {
+    title: `Restore one bucket from ${name}`,
     word: 'Restore',
     fields: [
-      { name: 'share', label: 'Bucket', options: copies.map((it) => [it.share, shareText(it.share)]) },
-      { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.' },
+      { name: 'share', label: 'Bucket', options: (whole?.parts ?? copies).map((it) => [it.share, shareText(it.share)]) },
+      { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.', when: ({ share }) => hasTarget(share) },
       { name: 'time', label: 'As it was at', type: 'datetime-local', isOptional: true, hint: 'If empty, the latest copy.' },
       { name: 'partial', label: 'Take what is left, if that time has partly expired', type: 'checkbox', when: ({ time }) => time !== '' }],
     submit: ({ share, to, time, partial }) => call('restore_copy', {
-      site, share, to: to.trim() || undefined, ...(time ? { as_of: new Date(time).getTime(), partial } : {}),
+      site: name, share, to: (hasTarget(share) && to.trim()) || undefined, ...(time ? { as_of: new Date(time).getTime(), partial } : {}),
     }),
   });
 }

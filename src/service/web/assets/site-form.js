@@ -6,6 +6,24 @@ import { copyable } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 
 /**
+ * @typedef {object} Part One bucket of a whole ring, or its keys and scripts.
+ * @property {string} share
+ * @property {string} title
+ * @property {?string} bucket The keeper's bucket, or the target of a restore.
+ * @property {number} objects
+ * @property {number} bytes
+ * @property {number} lacking
+ * @property {number} lacking_bytes
+ * @property {?number} whole_at
+ * @property {boolean} running
+ * @property {boolean} held
+ * @property {boolean} readable The keeper has it without encryption.
+ * @typedef {object} Encryption The state of the key of a site's copy of this ring.
+ * @property {boolean} has_sheet
+ * @property {boolean} has_password The owner's password opens the copy.
+ * @property {boolean} is_locked This ring lacks the key.
+ * @property {string[]} readable
+ * @property {?('keeper' | 'owner')} waits_for
  * @typedef {object} Copy A copy or a restore, as `get_sites` describes it.
  * @property {string} share `*` for a whole ring.
  * @property {boolean} [part] It belongs to a whole ring.
@@ -24,12 +42,17 @@ import { ask, edit, reveal } from './dialog.js';
  * @property {?string} limited_by
  * @property {boolean} held
  * @property {boolean} earlier_ring Its source has been replaced by a new ring.
+ * @property {Part[]} [parts]
  * @property {string[]} [held_parts]
  * @property {string[]} [waiting_parts]
  * @property {string[]} [beside] The buckets that a restore had to give another name.
  * @property {boolean} [stopped]
  * @property {?string} [note]
  * @property {number} [missing]
+ * @property {string[]} [missing_parts]
+ * @property {number} [skipped]
+ * @property {boolean} [only_keys] A restore of the keys and scripts alone.
+ * @property {?string} [report] The folder that lists what a restore did not bring.
  * @property {?number} whole_at
  * @property {?string} problem
  * @typedef {object} Site
@@ -47,6 +70,7 @@ import { ask, edit, reveal } from './dialog.js';
  * @property {?string} router_problem
  * @property {boolean} shares_ring
  * @property {string[]} left_out
+ * @property {?Encryption} [encryption]
  * @property {boolean} offers_ring
  * @property {?Copy} ring_copy
  * @property {?Copy} ring_restore

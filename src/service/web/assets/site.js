@@ -1,12 +1,15 @@
 // The Sites view: a card for each paired ring, with the copies in both directions.
 
 import { Failure, call } from './wire.js';
-import { bytes, duration, icon, make, many, moment } from './word.js';
+import { bytes, make } from './word.js';
 import { button, byId, quoted, render, report } from './dom.js';
+import { openSheet } from './site-key.js';
+import { ago, encryptionOf, iconOf, progressOf, reportLinkOf, showParts, some } from './site-state.js';
 import * as copying from './site-copy.js';
 import * as form from './site-form.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
+import * as unlock from './unlock.js';
 
 /**
  * @typedef {import('./site-form.js').Site} Site
@@ -17,16 +20,16 @@ import * as router from './router.js';
  * @property {string} note
  * @property {import('./dom.js').Action[]} actions
  * @property {string} [main] The label of the action that is due.
+ * @property {(bucket: string) => unknown} [open] Opens one part of the copy.
  */
 
 /** Each request makes the board ask all other boards. */
 const REFRESH_MS = 2500;
-/** @type {Record<string, string>} */
-const SHAPES = { good: 'circle', change: 'triangle', warn: 'diamond', bad: 'cross' };
 const ACCEPT = 'Accept removals…';
 const KEEP = 'Keep a copy…';
 const SHARE = 'Copy everything…';
 const RESTORE = 'Restore everything…';
+const SHEET = 'Recovery sheet';
 /** @type {import('./site-form.js').State} */
 let state = { port: 38480, sites: [] };
 /** @type {Map<string, () => unknown>} The latest action of each button, which outlives the state that it was made from. */
@@ -38,7 +41,7 @@ export function start() {
   byId('site-invite').onclick = () => form.invite(state);
   byId('site-add').onclick = () => form.add();
   const refresh = () => router.isShown('sites') && load();
-  for (const id of ['form', 'sure']) byId(id).addEventListener('close', refresh);
+  for (const id of ['form', 'sure', 'sheet']) byId(id).addEventListener('close', refresh);
   setInterval(() => answered === requested && refresh(), REFRESH_MS);
 }
 
@@ -64,11 +67,11 @@ export async function load() {
 function show() {
   const names = state.sites.map((it) => it.name);
   render(byId('site-cards'), names, () => names.map(card));
-  report('site-home', state.only_at_home?.length ? `Only at home: ${state.only_at_home.join(', ')}` : '');
+  report('site-home', state.only_at_home?.length ? `Only at home: ${some(state.only_at_home)}` : '');
   for (const site of state.sites) {
     const id = `site-of-${site.name}`;
     const [tone, text] = linkOf(site);
-    render(byId(`${id}_link`), text, () => [icon(SHAPES[tone], tone), text]);
+    render(byId(`${id}_link`), text, () => [iconOf(tone), text]);
     const rights = form.RIGHTS.find(([scope]) => scope === site.allow)?.[1] ?? site.allow;
     const summary = [`May ${rights.toLowerCase()}`, site.has_rate && `up to ${site.rate_kib} KiB/s`, site.local && 'on this network now', site.through && `through ${site.through}`];
     render(byId(`${id}_state`), [summary, site.problem, site.router_problem],
@@ -106,8 +109,8 @@ function linkOf({ paired, linked, last_seen_ago_s: seconds }) {
   return ['bad', seconds === null ? 'No link' : `No link, last seen ${ago(seconds * 1000)}`];
 }
 
-/** @param {number} ms */
-const ago = (ms) => (ms < 60000 ? 'just now' : `${duration(ms - (ms % 60000))} ago`);
+/** @param {Error} error */
+const showFault = (error) => report('site-fault', error.message);
 
 /** @param {?string} problem */
 const fault = (problem) => (problem ? make('p', { class: 'fault' }, ...quoted(problem)) : null);
@@ -115,29 +118,31 @@ const fault = (problem) => (problem ? make('p', { class: 'fault' }, ...quoted(pr
 /** @type {(title: string, names: string[]) => string} */
 const listed = (title, names) => (names.length ? `${title} ${names.map(copying.shareText).join(', ')}.` : '');
 
-/** @type {(copies: Copy[]) => string[]} */
-const partsOf = (copies) => copies.filter((it) => it.part && !it.restore && !copying.isKeys(it.share)).map((it) => it.bucket ?? it.share);
-
 /**
  * Returns the row of the site's copy of this whole ring, or of the offer to make one.
  * @param {Site} site
  * @returns {Row[]}
  */
 function ringThere(site) {
-  const { name, linked, shares_ring: isShared, remote_ring_copy: copy, ring_restore: restore } = site;
+  const { name, linked, shares_ring: isShared, remote_ring_copy: copy, ring_restore: restore, encryption } = site;
   const [title, isRestoring] = [copying.shareText(copying.EVERYTHING), restore?.done === false];
-  const share = () => copying.shareRing(site).catch((error) => report('site-fault', error.message));
+  const share = () => copying.shareRing(site, () => openSheet(name, true).catch(showFault)).catch(showFault);
+  const awaitsRestore = copy?.earlier_ring && !(restore?.done && !restore.only_keys);
   /** @type {import('./dom.js').Action[]} */
-  const sharing = isShared ? [['Leave out…', share], ['Stop…', () => copying.withdraw(name, copying.EVERYTHING)]] : copy?.earlier_ring && !restore?.done ? [] : [[SHARE, share]];
+  const sheet = isShared && encryption && !encryption.is_locked ? [[SHEET, () => openSheet(name).catch(showFault)]] : [];
+  /** @type {import('./dom.js').Action[]} */
+  const sharing = isShared ? [...sheet, ['Leave out…', share], ['Stop…', () => copying.withdraw(name, copying.EVERYTHING)]] : awaitsRestore ? [] : [[SHARE, share]];
+  const due = sheet.length > 0 && !encryption?.has_sheet ? SHEET : undefined;
   if (!copy) {
     const missing = linked ? `Now choose “Keep a copy” under Sites on the page of ${name}.` : 'Its copy is shown while there is a link.';
-    return [{ title, note: isShared ? missing : `Every backup and bucket, also later ones, can be kept at ${name}.`, actions: sharing, main: site.offers_ring || site.ring_copy ? undefined : SHARE }];
+    return [{ title, note: isShared ? missing : `Every backup and bucket, also later ones, can be kept at ${name}, encrypted.`, actions: sharing, main: due ?? (site.offers_ring || site.ring_copy ? undefined : SHARE) }];
   }
   /** @type {import('./dom.js').Action[]} */
-  const restoring = isRestoring ? [] : [[RESTORE, () => copying.restoreRing(name, copy)], ['Restore one bucket…', () => copying.restoreOne(site)]];
-  const kept = partsOf(site.remote_copies).filter((it) => !site.left_out.includes(it));
-  const note = `${listed('It has', kept)} ${listed('Left out:', site.left_out)}`.trim();
-  return [{ title, copy, note, actions: [...restoring, ...sharing], main: copy.earlier_ring ? RESTORE : SHARE }];
+  const restoring = isRestoring ? [] : [[RESTORE, () => copying.restoreRing(site, copy)], ['Restore one bucket…', () => copying.restoreOne(site)]];
+  /** @type {import('./dom.js').Action[]} */
+  const updating = isShared && linked && !copy.earlier_ring ? [['Copy now', () => call('set_site', { name, copy_now: true }).then(load, showFault)]] : [];
+  const note = `${encryptionOf(site)} ${listed('Left out:', site.left_out)}`.trim();
+  return [{ title, copy, note, actions: [...updating, ...restoring, ...sharing], main: copy.earlier_ring ? RESTORE : due ?? SHARE }];
 }
 
 /**
@@ -163,11 +168,11 @@ function outgoing(site) {
  */
 function restores({ name, copies, ring_restore: whole }) {
   return [...whole ? [whole] : [], ...copies.filter((it) => it.restore && !it.part)].map((copy) => {
-    const next = copy === whole && copy.done && 'Under Backups, set up each computer and phone again. Get a new computer’s files back first, with Open.';
+    const next = copy === whole && copy.done && !copy.only_keys && 'Under Backups, set up each computer and phone again. Get a new computer’s files back first, with Open.';
     /** @type {import('./dom.js').Action[]} */
     const resume = copy.stopped ? [['Continue', () => change(name, copy, {})]] : [];
     return {
-      title: `Restore of ${copy === whole ? 'everything' : copying.shareText(copy.share)}`,
+      title: `Restore of ${copy !== whole ? copying.shareText(copy.share) : copy.only_keys ? 'keys and scripts' : 'everything'}`,
       copy,
       note: [copy.bucket && `Into the bucket ${copy.bucket}.`, listed('Beside your files:', copy.beside ?? []), copy.note, next].filter(Boolean).join(' '),
       actions: [...resume, copy.done || copy.stopped ? ['Dismiss', () => change(name, copy, { stop: true })] : ['Stop…', () => copying.stop(name, copy)]],
@@ -188,7 +193,8 @@ function incoming({ name, offered, copies, offers_ring: offersRing, ring_copy: w
   const rows = kept.map((copy) => ({
     title: copying.shareText(copy.share),
     copy,
-    note: `Limit ${bytes(copy.max_bytes)}, with ${bytes(copy.old_bytes)} of old files. ${listed('In', copy.bucket ? [copy.bucket] : partsOf(copies))}`,
+    note: `Limit ${bytes(copy.max_bytes)}, with ${bytes(copy.old_bytes)} of old files. ${copy.bucket ? listed('In', [copy.bucket]) : copy.parts?.every((it) => !it.readable) ? `Encrypted by ${name}.` : ''}`,
+    open: (bucket) => unlock.open(`${bucket}/.encrypted`),
     actions: [copy.held && !(copy === whole && held.length) ? [ACCEPT, () => copying.acceptRemovals(name, copy)] : ['Copy now', () => change(name, copy, { now: true })],
       ['Change…', () => copying.keep(name, copy.share, copy)], ['Stop…', () => copying.stop(name, copy)]],
     main: ACCEPT,
@@ -207,8 +213,8 @@ function incoming({ name, offered, copies, offers_ring: offersRing, ring_copy: w
  * @param {Copy} copy
  * @param {object} params
  */
-function change(site, { share, restore }, params) {
-  return call(restore ? 'restore_copy' : 'set_copy', { site, share, ...params }).then(load, (error) => report('site-fault', error.message));
+function change(site, { share, restore, only_keys: onlyKeys }, params) {
+  return call(restore ? 'restore_copy' : 'set_copy', { site, share: onlyKeys ? copying.KEYS : share, ...params }).then(load, showFault);
 }
 
 /**
@@ -219,45 +225,14 @@ function change(site, { share, restore }, params) {
 function showRows(id, rows, empty) {
   const list = byId(id);
   render(list, rows.length ? rows.map((it) => it.title) : empty, () => (rows.length === 0 ? [make('li', { class: 'quiet' }, empty)]
-    : rows.map(({ title }) => make('li', {}, make('b', {}, title), make('div', {}), make('div', { class: 'pager' })))));
-  rows.forEach(({ title, copy, note, actions, main }, at) => {
-    const [, details, buttons] = list.children[at].children;
+    : rows.map(({ title }) => make('li', {}, make('b', {}, title), make('div', {}), make('div', { class: 'pager' }), make('div', {})))));
+  rows.forEach(({ title, copy, note, actions, main, open }, at) => {
+    const [, details, buttons, parts] = list.children[at].children;
     render(details, [copy, note, Math.floor(Date.now() / 60000)], () => [...(copy ? progressOf(copy, title) : []),
-      note !== '' && make('p', { class: 'quiet' }, note), fault(copy?.problem ?? null)]);
+      note !== '' && make('p', { class: 'quiet' }, note), fault(copy?.problem ?? null), copy?.report ? reportLinkOf(copy.report) : null]);
+    showParts(parts, copy, open);
     for (const [label, action] of actions) current.set(`${id}/${at}/${label}`, action);
     render(buttons, [actions, main], () => actions.map(([label]) => button(
       label, () => current.get(`${id}/${at}/${label}`)?.(), label === main ? 'strong' : 'plain', `${label.replace('…', '')}: ${title}`)));
   });
-}
-
-/**
- * Returns the tone and the word for the state of a copy.
- * @param {Copy} copy
- */
-function stateOf(copy) {
-  if (copy.done) return copy.missing ? ['bad', 'Restored in part'] : ['good', 'Restored'];
-  if (copy.stopped) return ['warn', 'Stopped'];
-  if (copy.earlier_ring) return ['warn', 'Of the earlier ring'];
-  if (copy.held) return ['bad', 'Held'];
-  if (copy.running || copy.limited_by) return ['change', copy.restore ? 'Restoring' : 'Copying'];
-  if (copy.problem) return ['bad', 'Needs attention'];
-  return copy.lacking > 0 || !copy.whole_at ? ['warn', 'Waiting'] : ['good', 'Complete'];
-}
-
-/**
- * @param {Copy} copy
- * @param {string} title
- */
-function progressOf(copy, title) {
-  const [tone, word] = stateOf(copy);
-  const noun = copying.isKeys(copy.share) ? 'key' : 'file';
-  const total = copy.bytes + copy.lacking_bytes;
-  const amount = copy.lacking > 0 ? `${bytes(copy.bytes)} of ${bytes(total)}, ${many(copy.lacking, noun)} to go`
-    : `${many(copy.objects, noun)}, ${bytes(copy.bytes)}`;
-  const last = copy.whole_at ? `${moment(copy.whole_at).slice(0, -3)}, ${ago(Date.now() - copy.whole_at)}` : `none yet${copy.objects && copy.waiting_parts?.length ? ` of ${copy.waiting_parts.join(', ')}` : ''}`;
-  const left = copy.left_s === null ? 'Limited' : `About ${duration(Math.max(1, copy.left_s) * 1000)} left, limited`;
-  return [make('p', { class: 'fact' }, icon(SHAPES[tone], tone), (copy.done || copy.stopped) && !copy.objects ? word : `${word}: ${amount}`),
-    copy.lacking > 0 && make('progress', { 'aria-label': `Progress: ${title}`, value: total && copy.bytes / total }),
-    copy.limited_by !== null && make('p', {}, `${left} by ${copy.limited_by}.`),
-    !copy.restore && make('p', { class: 'quiet' }, `Last complete copy: ${last}`)];
 }
