@@ -148,3 +148,111 @@ fn two_rings_pair_copy_call_and_restore() {
         check(aunt, "cp ring:home.photos/a.txt -", 0, "mountain");
     });
 }
+
+/// Shares the whole ring, and returns the key on its sheet.
+fn keep_everything(home: &Daemon, aunt: &Daemon) -> String {
+    assert_eq!(run(home, "cp - ring:photos/a.txt", "beach").code, 0);
+    check(home, "put lamp 1", 0, "stored");
+    check(home, "site sheet aunt", 1, "share");
+    let shared = run(home, "site share aunt", "");
+    assert!(
+        shared.stderr.contains("`roundel site sheet aunt`"),
+        "{shared:?}"
+    );
+    let sheet = run(home, "site sheet aunt", "");
+    assert!(sheet.stderr.contains("--confirm"), "{sheet:?}");
+    check(home, "site", 0, "print its key with");
+    check(home, "site sheet aunt --confirm", 0, &sheet.stdout);
+    check(home, "site", 0, "you have confirmed the sheet");
+    check(aunt, "site keep home --max 10M", 0, "keeping a copy");
+    wait_for(home, "site", "photos: 1 file (5 B), as of");
+    assert_eq!(run(home, "cp - ring:photos/b.txt", "hills").code, 0);
+    check(home, "site copy-now aunt", 0, "asked aunt");
+    wait_for(home, "site", "kept at aunt: complete, 2 files (10 B)");
+    check(home, "site", 0, "encrypted, so aunt cannot read it");
+    check(aunt, "site", 0, "photos in ring:home.photos: 2 files");
+    let mut lines = sheet.stdout.lines();
+    let key = lines.find_map(|it| it.strip_prefix("Key of the copy:"));
+    key.unwrap().trim().to_owned()
+}
+
+#[test]
+fn new_ring_restores_everything_with_the_sheet_and_names_what_it_skips() {
+    isolated(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let home = start_ring(directory.path(), "home", 38_400, 1);
+        let aunt = &start_ring(directory.path(), "aunt", 38_500, 2);
+        pair(&home, aunt);
+        let key = keep_everything(&home, aunt);
+        drop(home);
+
+        let new = &start_ring(directory.path(), "new", 38_400, 3);
+        check(new, "put lamp 2", 0, "stored");
+        let invitation = run(new, "site invite aunt --reach 127.0.0.1:38480", "").stdout;
+        assert_eq!(run(aunt, "site add - --name home", &invitation).code, 0);
+        wait_for(new, "site", "a restore needs the earlier ring's");
+        check(new, "site restore aunt", 2, "--password-file");
+        let restore = "site restore aunt --password-file /dev/stdin";
+        let wrong = run(new, restore, "wrong\n");
+        assert!(
+            wrong.code == 1 && wrong.stderr.contains("password"),
+            "{wrong:?}"
+        );
+        assert!(!run(new, "site", "").stdout.contains("restore of"));
+
+        let skipped = run(new, restore, &format!("{}\r\n", key.to_uppercase()));
+        for part in ["restored 2 files (10 B)", "lamp", "ring:restore-report/"] {
+            assert!(
+                skipped.code == 1 && skipped.stderr.contains(part),
+                "{skipped:?}"
+            );
+        }
+        check(new, "cp ring:photos/b.txt -", 0, "hills");
+        check(new, "ls -r ring:restore-report", 0, "keys/lamp");
+        wait_for(new, "site", "kept at aunt: complete");
+        check(new, "site sheet aunt", 0, &key);
+    });
+}
+
+#[test]
+fn keys_of_a_whole_ring_come_back_with_strong_keys_and_scripts() {
+    isolated(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let home = &start_ring(directory.path(), "home", 38_400, 1);
+        let aunt = &start_ring(directory.path(), "aunt", 38_500, 2);
+        pair(home, aunt);
+        let script =
+            r#"call set_method {"name":"answer","code":"function/**/answer(){return(42)}"}"#;
+        check(home, script, 0, "answer");
+        // Without other keys, the removals would hold the copy.
+        for key in ["strong/code", "strong/a", "strong/b", "a", "b"] {
+            check(home, &format!("put {key} 7"), 0, "stored");
+        }
+        keep_everything(home, aunt);
+        check(home, "remove strong/code", 0, "removed");
+        check(home, "remove lamp", 0, "removed");
+        assert_eq!(
+            run(home, r#"call remove_method {"name":"answer"}"#, "").code,
+            0
+        );
+        check(
+            home,
+            "site restore aunt keys:",
+            0,
+            "restored the keys and scripts",
+        );
+        for (line, value) in [
+            ("get strong/code", "7"),
+            ("get lamp", "1"),
+            ("call answer", "42"),
+        ] {
+            check(home, line, 0, value);
+        }
+        check(
+            home,
+            "site",
+            0,
+            "restore of keys and scripts from aunt: done",
+        );
+    });
+}

@@ -11,10 +11,10 @@ use crate::output::out::{Out, escaped, note};
 /// Arguments of `roundel site keep`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The copy is brought up to date every hour. A whole ring is kept under one limit, with a history \
-of removed and replaced files, and takes over the site's single copies. The copy of a single share \
-moves such files to the bucket BUCKET.old, unless it has --history. It stops if the other ring is \
-replaced by a new one, until this command is repeated.")]
+The copy is brought up to date every hour. A whole ring is kept encrypted, under one limit, with a \
+history of removed and replaced files, and takes over the site's single copies. The copy of a \
+single share moves such files to the bucket BUCKET.old, unless it has --history. It stops if the \
+other ring is replaced by a new one, until this command is repeated.")]
 pub(super) struct Args {
     /// The site's name.
     site: String,

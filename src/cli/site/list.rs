@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
-use super::state::{CopyState, Site};
+use super::state::{CopyState, Site, some_of};
 use super::{EVERYTHING, GET_SITES, failure_of, sites};
 use crate::client::rpc::Client;
 use crate::failure::Failure;
@@ -100,15 +100,17 @@ fn show_outgoing(site: &Site, out: &mut Out) -> io::Result<()> {
     };
     if let Some(copy) = &site.remote_ring_copy {
         show_copy(&format!("everything from here, kept at {name}"), copy, out)?;
+        show_encryption(site, out)?;
         let mut parts = site.remote_copies.clone();
         parts.retain(|it| it.objects > 0 || !site.left_out.contains(&it.share));
-        show_parts(&parts, false, out)?;
+        show_parts(copy, &parts, out)?;
     } else if site.shares_ring {
         writeln!(
             out,
             "  everything from here, shared with {}: {unknown}",
             escaped(name)
         )?;
+        show_encryption(site, out)?;
     }
     if !site.left_out.is_empty() {
         detail(&format!("left out: {}", site.left_out.join(", ")), out)?;
@@ -134,18 +136,34 @@ fn show_outgoing(site: &Site, out: &mut Out) -> io::Result<()> {
     Ok(())
 }
 
+fn show_encryption(site: &Site, out: &mut Out) -> io::Result<()> {
+    let Some(encryption) = &site.encryption else {
+        return Ok(());
+    };
+    detail(&encryption.describe(&site.name), out)?;
+    let openers = encryption.openers(&site.name).filter(|_| site.shares_ring);
+    openers.iter().try_for_each(|it| detail(it, out))
+}
+
 /// Prints the copies that this ring keeps or restores, and the site's other offers.
 fn show_incoming(site: &Site, out: &mut Out) -> io::Result<()> {
     let name = &site.name;
     if let Some(restore) = &site.ring_restore {
-        show_copy(&format!("restore of everything from {name}"), restore, out)?;
-        show_parts(&site.copies, true, out)?;
+        let what = match restore.only_keys {
+            true => "keys and scripts",
+            false => "everything",
+        };
+        show_copy(&format!("restore of {what} from {name}"), restore, out)?;
+        show_parts(restore, &site.copies, out)?;
+        if let Some(folder) = &restore.report {
+            detail(&format!("report: ring:{folder}"), out)?;
+        }
         restore.note.iter().try_for_each(|it| detail(it, out))?;
     }
     if let Some(copy) = &site.ring_copy {
         show_copy(&format!("everything from {name}, kept here"), copy, out)?;
         show_limit(copy, out)?;
-        show_parts(&site.copies, false, out)?;
+        show_parts(copy, &site.copies, out)?;
     } else if site.offers_ring {
         writeln!(
             out,
@@ -196,20 +214,45 @@ fn show_limit(copy: &CopyState, out: &mut Out) -> io::Result<()> {
     )
 }
 
-/// Prints one line for each part of a whole ring.
-fn show_parts(copies: &[CopyState], is_restore: bool, out: &mut Out) -> io::Result<()> {
-    for part in copies
-        .iter()
-        .filter(|it| it.part && it.restore == is_restore)
-    {
+/// Prints one line for each part of a whole ring. A board with 0.2.0 lists them among the `copies`.
+fn show_parts(whole: &CopyState, copies: &[CopyState], out: &mut Out) -> io::Result<()> {
+    let paint = out.paint;
+    let mut show = |part: &CopyState, title: &str, state: String| {
         let bucket = part.bucket.as_ref().filter(|it| **it != part.share);
-        let place = bucket
-            .map(|it| format!(" in ring:{it}"))
-            .unwrap_or_default();
-        let title = escaped(&format!("{}{place}", part.share.trim_end_matches(':')));
-        writeln!(out, "    {title}: {}", describe(part, out.paint))?;
+        let place = bucket.map(|it| format!(" in ring:{it}"));
+        let title = escaped(&format!("{title}{}", place.unwrap_or_default()));
+        writeln!(out, "    {title}: {state}")
+    };
+    if whole.parts.is_empty() {
+        let mut parts = copies
+            .iter()
+            .filter(|it| it.part && it.restore == whole.restore);
+        return parts
+            .try_for_each(|it| show(it, it.share.trim_end_matches(':'), describe(it, paint)));
     }
-    Ok(())
+    (whole.parts.iter()).try_for_each(|it| show(it, &it.title, describe_part(it, whole, paint)))
+}
+
+/// Returns what there is of one part, and as of when.
+fn describe_part(part: &CopyState, whole: &CopyState, paint: Paint) -> String {
+    let amount = part.progress().filter(|_| !whole.done);
+    let amount = amount.unwrap_or_else(|| part.contents());
+    let mut facts = vec![amount];
+    if whole.restore {
+        let is_incomplete = whole.missing_parts.contains(&part.title);
+        facts.extend(is_incomplete.then(|| paint.bad("the copy was incomplete")));
+        let is_lacking = whole.done && part.lacking > 0;
+        facts.extend(is_lacking.then(|| paint.bad(&format!("{} missing", part.lacking))));
+        return facts.join(", ");
+    }
+    facts.push(match part.whole_at.map(age_of) {
+        None => paint.warn("not complete yet"),
+        Some(age) if part.lacking > 0 => format!("last complete {age}"),
+        Some(age) => format!("as of {age}"),
+    });
+    facts.extend(part.held.then(|| paint.bad("held")));
+    facts.extend(part.readable.then(|| paint.warn("not encrypted")));
+    facts.join(", ")
 }
 
 fn without_copy<'a>(shares: &'a [String], copies: &[CopyState]) -> Vec<&'a String> {
@@ -225,11 +268,12 @@ fn describe(copy: &CopyState, paint: Paint) -> String {
             earlier_ring: true, ..
         } => paint.warn("of the earlier ring"),
         CopyState { missing: 1.., .. } => paint.bad("ended with files missing"),
+        _ if copy.is_partial() => paint.bad("restored in part"),
         CopyState { done: true, .. } => paint.good("done"),
         CopyState { held: true, .. } => paint.bad("held"),
         CopyState { running: true, .. } => "copying".to_owned(),
         _ if copy.problem.is_some() => paint.bad("needs attention"),
-        _ if copy.lacking > 0 || copy.whole_at.is_none() => paint.warn("waiting"),
+        _ if copy.is_behind() => paint.warn("waiting"),
         _ => paint.good("complete"),
     };
     let amount = copy.progress().unwrap_or_else(|| copy.contents());
@@ -245,14 +289,10 @@ fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
     writeln!(out, "  {}: {}", escaped(title), describe(copy, paint))?;
     copy.pace().iter().try_for_each(|it| detail(it, out))?;
     if !copy.restore {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now_s = now.unwrap_or_default().as_secs();
-        let age = copy
-            .whole_at
-            .map(|ms| ago(now_s.saturating_sub(ms / 1_000)));
+        let age = copy.whole_at.map(age_of);
         let age = age.unwrap_or_else(|| match &copy.waiting_parts[..] {
             [] => "none yet".to_owned(),
-            parts => format!("none yet of {}", parts.join(", ")),
+            parts => format!("none yet of {}", some_of(parts)),
         });
         detail(&format!("last complete copy: {age}"), out)?;
     }
@@ -264,6 +304,12 @@ fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
 
 fn detail(text: &str, out: &mut Out) -> io::Result<()> {
     writeln!(out, "    {}", escaped(text))
+}
+
+/// Formats the age of a time in milliseconds since 1970.
+fn age_of(time_ms: u64) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    ago((now.unwrap_or_default().as_secs()).saturating_sub(time_ms / 1_000))
 }
 
 /// Formats the age of an event: "2 h 0 min ago".

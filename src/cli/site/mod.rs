@@ -1,6 +1,7 @@
 //! `roundel site`: pairs the ring with other rings, and keeps off-site copies.
 
 mod copy;
+mod key;
 mod list;
 mod pairing;
 mod restore;
@@ -28,6 +29,8 @@ pub(crate) use list::ago;
 const GET_SITES: &str = "get_sites";
 /// The share that stands for the whole ring.
 const EVERYTHING: &str = "*";
+/// The share of all keys. In a whole ring, it includes the strong keys and the scripts.
+const KEYS: &str = "keys:";
 
 /// Arguments of `roundel site`.
 #[derive(Debug, clap::Args)]
@@ -41,6 +44,7 @@ Example:
   home$ roundel site invite aunt --reach home.example.net
   aunt$ roundel site add INVITATION
   home$ roundel site share aunt
+  home$ roundel site sheet aunt
   aunt$ roundel site keep home --max 200G"
 )]
 pub struct Args {
@@ -60,6 +64,10 @@ enum Verb {
     Add(pairing::AddArgs),
     /// Let a site copy this whole ring, or a part of it.
     Share(setting::ShareArgs),
+    /// Print the recovery sheet, with the key of a site's encrypted copy of this ring.
+    Sheet(key::SheetArgs),
+    /// Ask a site to bring its copy of this ring up to date.
+    CopyNow(setting::CopyNowArgs),
     /// Change a site's rights, rate or addresses.
     Set(setting::SetArgs),
     /// Keep a copy of what a site shares, or change that copy.
@@ -78,6 +86,8 @@ impl Args {
             Some(Verb::Invite(args)) => &args.client,
             Some(Verb::Add(args)) => &args.client,
             Some(Verb::Share(args)) => &args.client,
+            Some(Verb::Sheet(args)) => &args.client,
+            Some(Verb::CopyNow(args)) => &args.client,
             Some(Verb::Set(args)) => &args.client,
             Some(Verb::Keep(args)) => &args.client,
             Some(Verb::Restore(args)) => &args.client,
@@ -97,6 +107,8 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Some(Verb::Invite(args)) => pairing::invite(board, args, out).await,
         Some(Verb::Add(args)) => pairing::add(board, args, out).await,
         Some(Verb::Share(args)) => setting::share(board, args, out).await,
+        Some(Verb::Sheet(args)) => key::sheet(board, args, out).await,
+        Some(Verb::CopyNow(args)) => setting::copy_now(board, args, out).await,
         Some(Verb::Set(args)) => setting::set(board, args, out).await,
         Some(Verb::Keep(args)) => copy::run(board, args, out).await,
         Some(Verb::Restore(args)) => restore::run(board, args, out).await,

@@ -2,12 +2,13 @@
 //!
 //! The ring does the work, so the restore continues if this command ends.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use super::state::{CopyState, Site};
-use super::{EVERYTHING, call, report, retry_until_announced, ring, sites};
+use super::{EVERYTHING, KEYS, call, key, report, retry_until_announced, ring, sites};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
@@ -27,9 +28,12 @@ const STALL_MAX: Duration = Duration::from_secs(20);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without a share, this brings everything back, and the copy then resumes. Nothing is replaced: a \
-bucket that has files gets its copy beside it, as NAME-restored.
+bucket that has files gets its copy beside it, as NAME-restored. The share keys: of a whole ring \
+brings its keys, strong keys and scripts. If anything is missing or skipped, the command names it \
+and exits with 1.
 
-A new ring must first be paired again, under the old one's name:
+A new ring must first be paired again, under the old one's name. It then asks for the key on the \
+recovery sheet, or the old ring's password:
   home$ roundel site invite aunt --reach home.example.net
   aunt$ roundel site add INVITATION --name home
   home$ roundel site restore aunt
@@ -44,7 +48,8 @@ pub(super) struct Args {
     /// Restore into this bucket [default: the share's own].
     #[arg(long, value_name = "BUCKET", requires = "share")]
     to: Option<String>,
-    /// Restore the removed and replaced files instead, each with a date in its path.
+    /// Restore the removed and replaced files instead, each with a date in its path. An encrypted
+    /// copy needs --as-of instead.
     #[arg(long, requires = "share")]
     old: bool,
     /// Restore the last complete copy before this time, such as tuesday or 3d. The site must keep
@@ -63,6 +68,10 @@ pub(super) struct Args {
     /// If it is held: restore the latest state.
     #[arg(long, conflicts_with_all = ["share", "as_of"])]
     latest: bool,
+    /// Read the copy's key or the earlier ring's password from the first line of this file, instead
+    /// of asking for it.
+    #[arg(long, value_name = "FILE", conflicts_with = "stop")]
+    password_file: Option<PathBuf>,
     /// Return at once. `roundel site` shows the progress.
     #[arg(long)]
     no_wait: bool,
@@ -81,6 +90,9 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         None if args.stop => vec![EVERYTHING.to_owned()],
         None => retry_until_announced(async || kept_shares(board, args).await).await?,
     };
+    if !args.stop {
+        key::unlock(board, &args.site, args.password_file.as_deref()).await?;
+    }
     if shares == [EVERYTHING] {
         return restore_ring(board, args, out).await;
     }
@@ -110,12 +122,14 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
             earlier.report(args.client.json);
         }
     }
+    let site = ring::find(board, &args.site).await.unwrap_or_default();
+    let is_whole = site.remote_ring_copy.is_some();
     if refused.is_ok() && args.share.is_none() && !args.client.json {
-        note("a copy has no S3 keys, tokens, webhooks, share links, scripts or strong keys");
+        note(match is_whole && site.encryption.is_some() {
+            true => "a copy has no S3 keys, tokens, webhooks or share links",
+            false => "a copy has no S3 keys, tokens, webhooks, share links, scripts or strong keys",
+        });
     }
-    let is_whole = ring::find(board, &args.site)
-        .await
-        .is_some_and(|it| it.remote_ring_copy.is_some());
     if refused.is_ok()
         && args.to.is_none()
         && !(is_whole || args.old || args.stop || args.client.json)
@@ -133,7 +147,7 @@ async fn restore_ring(board: &mut Client, args: &Args, out: &mut Out) -> Result<
     let site = &args.site;
     let params = json!({"site": site, "share": EVERYTHING, "stop": args.stop.then_some(true),
         "before_change": (args.before_change || args.latest).then_some(args.before_change)});
-    let mut result = call(board, "restore_copy", params).await?;
+    let result = call(board, "restore_copy", params).await?;
     if args.stop || args.no_wait {
         let text = match args.stop {
             true => format!("stopped restoring from {site}; what has arrived stays"),
@@ -142,16 +156,36 @@ async fn restore_ring(board: &mut Client, args: &Args, out: &mut Out) -> Result<
         return report(&result, &text, &args.client, out);
     }
     let copy = wait(board, args, EVERYTHING).await?;
-    (result["objects"], result["bytes"]) = (copy.objects.into(), copy.bytes.into());
-    let text = format!("restored {} from {site}", copy.contents());
-    if !args.client.json {
-        ring::note_restored(board, site, &copy).await;
+    finish_ring(board, args, (&copy, result), out).await
+}
+
+/// Prints the result of the restore of a whole ring, or of its keys and scripts.
+async fn finish_ring(
+    board: &mut Client,
+    args: &Args,
+    (copy, mut result): (&CopyState, Value),
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let site = &args.site;
+    // The totals of a whole ring count only files.
+    let total = copy.parts.last().filter(|_| copy.only_keys).unwrap_or(copy);
+    if let Some(members) = result.as_object_mut() {
+        members.insert("objects".to_owned(), total.objects.into());
+        members.insert("bytes".to_owned(), total.bytes.into());
     }
-    if copy.missing > 0 {
-        let what = format!(
-            "{text}, but {} did not come back",
-            counted(copy.missing, "file")
-        );
+    let text = match copy.only_keys {
+        true => format!("restored the keys and scripts from {site}"),
+        false => format!("restored {} from {site}", copy.contents()),
+    };
+    if !args.client.json {
+        ring::note_restored(board, site, copy).await;
+    }
+    if copy.is_partial() {
+        let what = match copy.missing {
+            0 => format!("{text}, but not all"),
+            _ if copy.only_keys => format!("{text}, but not all"),
+            count => format!("{text}, but {} did not come back", counted(count, "file")),
+        };
         let next = escaped(copy.problem.as_deref().unwrap_or_default());
         return Err(Failure::new(Kind::Failed, escaped(&what), next));
     }
@@ -205,6 +239,9 @@ async fn finish(
         return report(&result, &text, &args.client, out);
     }
     let copy = wait(board, args, share).await?;
+    if copy.only_keys {
+        return finish_ring(board, args, (&copy, result), out).await;
+    }
     if let Some(members) = result.as_object_mut() {
         members.insert("objects".to_owned(), copy.objects.into());
         members.insert("bytes".to_owned(), copy.bytes.into());
@@ -311,8 +348,12 @@ fn find<'a>(
     let is_ours = |copy: &&CopyState| copy.restore && copy.share == share;
     let site = sites.iter().find(|site| site.name == name);
     let found = site.and_then(|site| {
-        let whole = site.ring_restore.iter().filter(|it| !it.stopped);
-        Some((site, site.copies.iter().chain(whole).find(is_ours)?))
+        let whole = site.ring_restore.as_ref();
+        let copy = match whole.filter(|it| share == if it.only_keys { KEYS } else { EVERYTHING }) {
+            Some(whole) => Some(whole).filter(|it| !it.stopped),
+            None => site.copies.iter().find(is_ours),
+        };
+        Some((site, copy?))
     });
     let next = match share {
         EVERYTHING => "what has arrived stays; repeat this command to continue",
@@ -351,7 +392,11 @@ impl Watch {
         let what = format!("the restore cannot finish: {problem}");
         let next = format!(
             "the ring keeps trying, and `roundel site` shows it; to cancel it, run `{}`",
-            site.command("restore", &copy.share, "--stop")
+            site.command(
+                "restore",
+                if copy.only_keys { KEYS } else { &copy.share },
+                "--stop"
+            )
         );
         Err(Failure::new(Kind::Failed, escaped(&what), escaped(&next)))
     }

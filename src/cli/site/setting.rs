@@ -1,4 +1,5 @@
-//! `roundel site share` and `set`: what a site may copy and call, and how it is reached.
+//! `roundel site share`, `copy-now` and `set`: what a site may copy and call, and how it is
+//! reached.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +17,8 @@ const SET_SITE: &str = "set_site";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without a share, the site gets every bucket, also later ones, and the keys and scripts. To leave \
-one out afterwards, name it with --stop. The site can read all that it gets, and can change none \
-of it. Backups of restic are encrypted.")]
+one out afterwards, name it with --stop. The copy of a whole ring is encrypted, and `roundel site \
+sheet` prints its key. The site can read a single share. It can change nothing here.")]
 pub(super) struct ShareArgs {
     /// The site's name.
     site: String,
@@ -31,6 +32,15 @@ pub(super) struct ShareArgs {
     /// Stop sharing it. The site keeps what it has copied.
     #[arg(long)]
     stop: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+/// Arguments of `roundel site copy-now`.
+#[derive(Debug, clap::Args)]
+pub(super) struct CopyNowArgs {
+    /// The site that keeps the copy.
+    site: String,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -116,7 +126,7 @@ pub(super) async fn share(
     }
     let state = ring::find(board, site).await.unwrap_or_default();
     if share == EVERYTHING {
-        ring::note_readable(board, &state).await;
+        ring::note_encryption(&state);
     }
     if !(state.shares_ring && state.remote_ring_copy.is_some()) {
         let share = args
@@ -130,6 +140,21 @@ pub(super) async fn share(
         )));
     }
     Ok(())
+}
+
+/// Asks the site for a pass of everything, without waiting for it.
+pub(super) async fn copy_now(
+    board: &mut Client,
+    args: &CopyNowArgs,
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let params = json!({"name": args.site, "copy_now": true});
+    let result = call(board, SET_SITE, params).await?;
+    let text = format!(
+        "asked {} to copy now; `roundel site` shows the progress",
+        args.site
+    );
+    report(&result, &text, &args.client, out)
 }
 
 /// Parses a rate. The methods take 0 for the default.

@@ -4,6 +4,9 @@ use serde::Deserialize;
 
 use crate::output::out::{counted, format_bytes, format_ms};
 
+/// A sentence has this many names of parts, and counts the others.
+const NAMES_MAX: usize = 5;
+
 #[derive(Debug, Deserialize)]
 pub(super) struct Sites {
     /// The TCP port on which this board accepts sites.
@@ -13,9 +16,6 @@ pub(super) struct Sites {
     /// The buckets of which no site has a copy.
     #[serde(default)]
     pub(super) only_at_home: Vec<String>,
-    /// The buckets that hold copies of other rings.
-    #[serde(default)]
-    pub(super) kept_buckets: Vec<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -41,6 +41,8 @@ pub(super) struct Site {
     pub(super) router_problem: Option<String>,
     pub(super) shares_ring: bool,
     pub(super) left_out: Vec<String>,
+    /// Of the site's copy of this whole ring. A board with 0.2.0 never has it.
+    pub(super) encryption: Option<Encryption>,
     pub(super) offers_ring: bool,
     /// This ring's copy of the whole site.
     pub(super) ring_copy: Option<CopyState>,
@@ -60,6 +62,28 @@ pub(super) struct Site {
     pub(super) problem: Option<String>,
 }
 
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Encryption {
+    pub(super) has_sheet: bool,
+    /// The keeper stores the key under the owner's current password.
+    pub(super) has_password: bool,
+    /// This ring lacks the key, which a restore needs.
+    pub(super) is_locked: bool,
+    /// The titles of the parts that the keeper can still read.
+    pub(super) readable: Vec<String>,
+    pub(super) waits_for: Option<Party>,
+}
+
+/// Who must act before a readable copy is encrypted.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Party {
+    Keeper,
+    Owner,
+}
+
+/// A copy, a restore, or one of the `parts` of a whole ring's.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct CopyState {
@@ -68,6 +92,20 @@ pub(super) struct CopyState {
     pub(super) restore: bool,
     pub(super) done: bool,
     pub(super) missing: u64,
+    /// For a whole ring: one row for each bucket, and one for the keys and scripts.
+    pub(super) parts: Vec<CopyState>,
+    /// The name of one of those rows.
+    pub(super) title: String,
+    /// The keeper has this part without encryption.
+    pub(super) readable: bool,
+    /// The restore of a whole ring brings only its keys and scripts.
+    pub(super) only_keys: bool,
+    /// The parts of which the copy had nothing, or no complete list.
+    pub(super) missing_parts: Vec<String>,
+    /// The keys that a restore has left, because they have another value here.
+    pub(super) skipped: u64,
+    /// The folder that lists what a restore did not bring.
+    pub(super) report: Option<String>,
     pub(super) public: bool,
     pub(super) max_bytes: Option<u64>,
     pub(super) keep_days: Option<u64>,
@@ -96,6 +134,11 @@ pub(super) struct CopyState {
 }
 
 impl Site {
+    /// Returns whether the whole ring is shared by a board that cannot encrypt it.
+    pub(super) fn lacks_encryption(&self) -> bool {
+        self.shares_ring && self.encryption.is_none()
+    }
+
     /// Returns a `roundel site` command for a share. Another ring may have chosen the
     /// share's name, so it is quoted unless a shell takes it literally.
     pub(super) fn command(&self, verb: &str, share: &str, options: &str) -> String {
@@ -109,7 +152,60 @@ impl Site {
     }
 }
 
+impl Encryption {
+    /// Says who can read the copy at this site.
+    pub(super) fn describe(&self, site: &str) -> String {
+        let next = self.waits_for.map(|party| match party {
+            Party::Keeper => format!("encryption and new buckets wait until {site} is updated"),
+            Party::Owner => "encryption waits until you log in, or confirm the sheet".to_owned(),
+        });
+        match (&self.readable[..], next) {
+            ([], Some(next)) => next,
+            ([], None) if self.is_locked => "the copy is encrypted; a restore needs the earlier \
+                                             ring's recovery sheet or password"
+                .to_owned(),
+            ([], None) => format!("the copy is encrypted, so {site} cannot read it"),
+            (parts, next) => format!(
+                "{site} can still read {}; {}",
+                some_of(parts),
+                next.as_deref().unwrap_or("encryption is under way")
+            ),
+        }
+    }
+
+    /// Says what opens the copy, unless this ring lacks its key.
+    pub(super) fn openers(&self, site: &str) -> Option<String> {
+        let password = match self.has_password {
+            true => "your password opens it",
+            false => "no password opens it yet",
+        };
+        let sheet = match self.has_sheet {
+            true => "you have confirmed the sheet".to_owned(),
+            false => format!("print its key with `roundel site sheet {site}`"),
+        };
+        (!self.is_locked).then(|| format!("{password}; {sheet}"))
+    }
+}
+
+/// Lists the first names, and counts the others.
+pub(super) fn some_of(names: &[String]) -> String {
+    match names.split_at_checked(NAMES_MAX) {
+        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
 impl CopyState {
+    /// Returns whether a restore has ended without something.
+    pub(super) fn is_partial(&self) -> bool {
+        self.done && (self.missing > 0 || self.skipped > 0 || !self.missing_parts.is_empty())
+    }
+
+    /// Returns whether a copy, or one of its parts, is known to lack something.
+    pub(super) fn is_behind(&self) -> bool {
+        self.lacking > 0 || self.whole_at.is_none() || self.parts.iter().any(Self::is_behind)
+    }
+
     /// Describes what has arrived, such as `3 files (1.5 MiB)`.
     pub(super) fn contents(&self) -> String {
         let objects = counted(self.objects, self.noun());
