@@ -28,6 +28,8 @@ pub struct CannedState {
     pub history: Value,
     /// The result of `list_objects`, whatever it asks for.
     pub listing: Value,
+    /// The result of `get_sites`.
+    pub sites: Value,
     events: Value,
     /// Whether the ring changes at the feed's maximum rate, by about a hundred boards per second.
     pub busy: bool,
@@ -58,6 +60,7 @@ impl CannedState {
             node,
             cluster,
             stats,
+            sites: json!({"sites": []}),
             health: json!({"verdict": "healthy", "problems": [], "alerts": []}),
             files: json!({"raised": false, "bytes": 0}),
             machine: Value::Null,
@@ -127,7 +130,7 @@ impl CannedState {
             "list_versions" => json!({"versions": [], "folders": [], "next": null}),
             "get_failover" => json!({"on": true, "address": null, "source": "manual"}),
             "get_former_nodes" => json!({"nodes": []}),
-            "get_sites" => json!({"sites": []}),
+            "get_sites" => self.sites.clone(),
             "list_s3_keys" => json!({"keys": []}),
             "get_backups" => json!({"backups": []}),
             "get_machine" => self.machine.clone(),

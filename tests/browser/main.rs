@@ -21,6 +21,7 @@ mod hostile;
 mod large;
 mod layout;
 mod machine;
+mod mark;
 mod merged;
 mod message;
 mod name;

@@ -1,5 +1,5 @@
 //! The Sites view: two rings pair, and one keeps a single bucket, as for a ring of an earlier
-//! release. `fire` has the copy of a whole ring.
+//! release. `fire` has the copy of a whole ring, and a fake board here has its rare states.
 
 use std::fs;
 use std::path::Path;
@@ -8,9 +8,10 @@ use roundel::security::key::ClusterKey;
 use roundel_test_support::daemon::{Daemon, Launch};
 use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::ROUNDEL;
+use crate::canned::{CannedBoard, CannedState};
 use crate::layout::{AXE_VIOLATIONS, LOW_CONTRAST, OUT_OF_REACH, axe_source};
 use crate::process::DEADLINE;
 use roundel_test_support::browser::Browser;
@@ -163,5 +164,76 @@ fn rings_pair_copy_and_restore_from_their_pages() {
         browser.click("#sure-go");
         browser.wait("no sites", "!document.querySelector('.site')");
         browser.assert_console_clean();
+    });
+}
+
+/// Returns a whole ring's row with 110 buckets, and these members.
+fn whole_ring(more: Value) -> Value {
+    let part = |share: &str, title: &str| {
+        json!({"share": share, "title": title, "bucket": format!("aunt.{share}"), "objects": 3,
+            "bytes": 3_000, "lacking": 0, "lacking_bytes": 0, "whole_at": 1_700_000_000_000_u64,
+            "running": false, "held": false, "readable": share == "b007"})
+    };
+    let names = (0..109).map(|number| format!("b{number:03}"));
+    let mut parts = Vec::from_iter(names.map(|it| part(&it, &it)));
+    parts.extend([
+        part("wedding", "wedding"),
+        part("keys:", "keys and scripts"),
+    ]);
+    (parts[109]["objects"], parts[109]["bytes"]) = (json!(0), json!(0));
+    parts[109]["whole_at"] = Value::Null;
+    let mut row = json!({"share": "*", "objects": 327, "bytes": 327_000, "old_bytes": 0,
+        "max_bytes": 1e9, "lacking": 0, "lacking_bytes": 0, "left_s": null, "limited_by": null,
+        "whole_at": 1_700_000_000_000_u64, "problem": null, "parts": parts});
+    (row.as_object_mut().unwrap()).extend(more.as_object().unwrap().clone());
+    row
+}
+
+#[test]
+fn rows_of_a_large_ring_say_what_is_missing_readable_and_skipped() {
+    exclusive(|| {
+        let restore = json!({"restore": true, "done": true, "missing": 0, "skipped": 1,
+            "missing_parts": ["wedding"], "report": "restore-report/2027-01-08/",
+            "problem": "The copy had nothing of wedding. Skipped: <img src=x>."});
+        let encryption = json!({"has_sheet": false, "has_password": false, "is_locked": false,
+            "readable": ["b007"], "waits_for": "keeper"});
+        let mut state = CannedState::ring(1);
+        state.sites = json!({"port": 38_480, "sites": [{"name": "aunt", "paired": true,
+            "linked": true, "allow": "none", "shares_ring": true, "left_out": [], "shares": [],
+            "offered": [], "copies": [], "remote_copies": [], "encryption": encryption,
+            "remote_ring_copy": whole_ring(json!({})), "ring_copy": whole_ring(json!({})),
+            "ring_restore": whole_ring(restore)}]});
+        let (board, browser) = (CannedBoard::serve(state), &Browser::start());
+        browser.open(&board.page());
+        browser.go("sites");
+        browser.wait_for_text(CARDS, "110 buckets, keys and scripts (1 not complete)");
+        let shown = browser.text(CARDS);
+        for part in [
+            "aunt can still read b007. Encryption begins once aunt is updated.",
+            "Restored in part",
+            "Skipped: <img src=x>.",
+        ] {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+        for part in ["Complete", "Restored:", "b100"] {
+            assert!(!shown.contains(part), "{part}: {shown}");
+        }
+        check_layout(browser, "large");
+
+        browser.click("#site-of-aunt_in summary");
+        let first = browser.text("#site-of-aunt_in .parts li");
+        assert_eq!(first.trim(), "wedding\n0 files, 0 B, not complete yet");
+        browser.wait_for_text("#site-of-aunt_in", "; not encrypted");
+        let buttons = "return document.querySelectorAll('.parts button').length";
+        assert_eq!(
+            browser.run(buttons),
+            108,
+            "the encrypted buckets with files"
+        );
+        check_layout(browser, "large-open");
+        browser.assert_console_clean();
+        let follow = "[...document.querySelectorAll('.site button')]
+            .find((it) => it.textContent.includes('report')).click(); return location.hash";
+        assert_eq!(browser.run(follow), "#/files/restore-report/2027-01-08/");
     });
 }
