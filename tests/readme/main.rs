@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 54] = [
+const PAGES: [(&str, &str); 55] = [
     ("README.md", include_str!("../../README.md")),
     ("CHANGELOG.md", include_str!("../../CHANGELOG.md")),
     page!("readme"),
@@ -83,6 +83,7 @@ const PAGES: [(&str, &str); 54] = [
     page!("operating/add-and-remove-boards"),
     page!("reference/access"),
     page!("reference/retention"),
+    page!("reference/off-site-format"),
     page!("reference/compatibility"),
     page!("operating/upgrading"),
     page!("developing/releasing"),
