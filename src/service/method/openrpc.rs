@@ -26,10 +26,10 @@ const TYPES: [(&str, &str); 9] = [
     ),
     (
         "boolean",
-        "accept_removals all before_change cached default degraded discard downgrade dry each \
-         exact expired force history last local loop map_port nearby normal now old on parallel \
-         partial paused public remove_new removed replace restore resume retry serve stop sweep \
-         trash triggers undo versions warn",
+        "accept_removals all before_change cached copy_now default degraded discard downgrade dry \
+         each exact expired force has_sheet history last local loop map_port nearby normal now old \
+         on parallel partial paused public remove_new removed replace restore resume retry serve \
+         stop sweep trash triggers undo versions warn",
     ),
     (
         "array",
