@@ -52,8 +52,8 @@ pub(super) struct Args {
     /// copy needs --as-of instead.
     #[arg(long, requires = "share")]
     old: bool,
-    /// Restore the last complete copy before this time, such as tuesday or 3d. The site must keep
-    /// its copy with --history.
+    /// Restore the last complete copy before this time, such as tuesday or 3d. The copy of a
+    /// single share needs --history.
     #[arg(long, value_name = "TIME", conflicts_with = "old")]
     as_of: Option<String>,
     /// Accept a time whose files have partly expired, or had not all arrived.
@@ -183,7 +183,8 @@ async fn finish_ring(
     if copy.is_partial() {
         let what = match copy.missing {
             0 => format!("{text}, but not all"),
-            _ if copy.only_keys => format!("{text}, but not all"),
+            // The copy does not know how many files such a part had.
+            _ if copy.only_keys || !copy.missing_parts.is_empty() => format!("{text}, but not all"),
             count => format!("{text}, but {} did not come back", counted(count, "file")),
         };
         let next = escaped(copy.problem.as_deref().unwrap_or_default());

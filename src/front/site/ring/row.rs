@@ -88,7 +88,7 @@ impl SiteView<'_> {
                 )
             }),
             (report.as_ref()).map(|it| match skipped {
-                0 => format!("The names are in {it}."),
+                0 => format!("The names that the copy knows are in {it}."),
                 _ => format!("The copy's values, and any missing names, are in {it}."),
             }),
         ];

@@ -312,6 +312,9 @@ impl<R: Ring> Pass<'_, R> {
             problem: None,
             ..self.status.clone()
         };
+        if matches!(self.plan.origin, Origin::Encrypted(_)) && self.status.objects == 0 {
+            self.store_first_lack().await?;
+        }
         if is_accepted && !difference.is_stale {
             self.accept(&difference).await?;
         }

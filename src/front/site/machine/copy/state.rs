@@ -133,6 +133,18 @@ impl<R: Ring> Pass<'_, R> {
         Ok(state)
     }
 
+    /// Stores that an empty copy lacks files. After a restart in the middle of this pass, a restore
+    /// would otherwise take it for the copy of an empty bucket.
+    pub(super) async fn store_first_lack(&self) -> Result<(), ObjectError> {
+        let store = |CopyState { status, .. }: &mut CopyState| {
+            if status.lacking == 0 {
+                status.lacking = self.status.lacking;
+                status.lacking_bytes = self.status.lacking_bytes;
+            }
+        };
+        self.update_state(store).await.map(drop)
+    }
+
     /// Stores the status, so that it outlives a restart. The other site decides what a pass
     /// reports, so only a write or a new kind of problem is a reason to store it.
     pub(super) async fn store_status(&self) -> Result<(), ObjectError> {
