@@ -93,6 +93,13 @@ fn special_characters_in_wifi_settings_stay_text() {
         ("\" two spaces \"", " two spaces "),
         ("'\"quoted\"'", "\"quoted\""),
         ("“from TextEdit”", "from TextEdit"),
+        ("„in German“", "in German"),
+        ("”in Swedish”", "in Swedish"),
+        ("«\u{a0}in French\u{a0}»", "in French"),
+        ("‚single ones‘", "single ones"),
+        ("\"only one”", "only one"),
+        ("\"„kept ones“\"", "„kept ones“"),
+        ("„Anna’s half", "„Anna’s half"),
         ("../network={ }", "../network={ }"),
         ("00000000", "00000000"),
     ] {

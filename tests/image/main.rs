@@ -6,6 +6,7 @@
 mod ask;
 mod boards;
 mod boot;
+mod boot_names;
 mod boot_partition;
 mod boot_report;
 mod cable;

@@ -76,12 +76,11 @@ erase_disks() {
 }
 
 erase_boot_files() {
-    local path name
-    for name in cluster.key owner-code.txt; do
-        path=$(/lib/roundel/boot-file $name) || continue
+    local path
+    { /lib/roundel/boot-like cluster.key; /lib/roundel/boot-file owner-code.txt || :; } | while IFS= read -r path; do
         touch "$path" || mount -o remount,rw /boot
         head -c "$(wc -c <"$path")" /dev/zero | dd of="$path" conv=notrunc,fsync && rm "$path" && sync -f /boot ||
-            return 1
+            exit 1
     done
 }
 

@@ -1,30 +1,11 @@
 # Translates wifi.conf (UTF-8, on standard input) into the files that `wifi-join` uses, in the
-# directory `out`. `file` is the name to use in messages.
+# directory `out`. The environment variable `file` is the name to use in messages. Needs quotes.awk.
 #
 # Prints one line for each mistake and then writes nothing. A message never quotes the file, because
 # any line may hold the password. Writes nothing either if no network is configured.
 
 function mistake(line, text) {
-    if (++mistakes <= 4) print file (line ? ", line " line : "") ": " text
-}
-
-function trim(text) {
-    sub(/^[ \t]+/, "", text)
-    sub(/[ \t]+$/, "", text)
-    return text
-}
-
-function is_between(text, left, right) {
-    return length(text) >= length(left right) && index(text, left) == 1 &&
-        substr(text, length(text) - length(right) + 1) == right
-}
-
-# Removes one pair of quotes, including the typographic ones that TextEdit substitutes.
-function unquote(text) {
-    if (is_between(text, "\"", "\"") || is_between(text, "'", "'"))
-        return substr(text, 2, length(text) - 2)
-    if (is_between(text, "\342\200\234", "\342\200\235")) return substr(text, 4, length(text) - 6)
-    return text
+    if (++mistakes <= 4) print ENVIRON["file"] (line ? ", line " line : "") ": " text
 }
 
 function hex(text,    i, digits) {
