@@ -109,8 +109,13 @@ impl Sites<'_> {
     /// Sends changed hellos and stores the site's boards. Returns when the pairing has ended.
     pub async fn maintain_site_link(&self, link: &SiteLink) {
         let (mut program, mut news) = (self.service.env().program.clone(), link.news.subscribe());
-        let mut sent: Option<Hello> = None;
+        let (mut sent, mut last_request): (Option<Hello>, _) = (None, None);
         while let Some(site) = self.site(link.pairing).filter(Site::is_paired) {
+            // The owner has just shared the ring or asked for a pass, and means its newest buckets.
+            let request = (site.sharing.as_ref()).map(|it| (it.time_ms, site.requested));
+            if std::mem::replace(&mut last_request, request) != request {
+                self.tables().inventory.due = None;
+            }
             if let Some(peer) = link.peer() {
                 // After a failure, the next attempt follows within the interval.
                 let _ = Box::pin(self.follow_keeper(&site, &peer)).await;
