@@ -105,6 +105,8 @@ pub struct Root {
     pub is_public: bool,
     pub files: u64,
     pub bytes: u64,
+    /// The files that are not listed, because they came from a bucket that is left out.
+    pub left_out: u64,
     /// In the order of their entries.
     pub pages: Vec<PageRef>,
 }
@@ -180,7 +182,7 @@ mod tests {
             [key, hex::encode(&sealed[sealed.len() - 16..])],
             [
                 ".encrypted/ec23c4ebceea/fec23c4ebceea.84a93f9da08b1b18a37d3b856f60c058",
-                "5cf862fc8a1bcbdacb1772b6c91f83f3"
+                "1f0e07682b5b4e4c20d8f4b7ba1cfd08"
             ]
         );
     }

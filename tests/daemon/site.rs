@@ -184,6 +184,21 @@ fn new_ring_restores_everything_with_the_sheet_and_names_what_it_skips() {
         let aunt = &start_ring(directory.path(), "aunt", 38_500, 2);
         pair(&home, aunt);
         let key = keep_everything(&home, aunt);
+        let kept = || run(aunt, "ls -r ring:home.photos", "").stdout;
+        let before = kept();
+        assert_eq!(run(&home, "cp - ring:diary/c.txt", "secret").code, 0);
+        for line in [
+            "site share aunt diary --stop",
+            "mv ring:diary/c.txt ring:photos/",
+            "site copy-now aunt",
+        ] {
+            assert_eq!(run(&home, line, "").code, 0, "{line}");
+        }
+        wait_for(&home, "site", "only at home: diary, 1 file in photos");
+        until("the keeper has the next root", DEADLINE, || {
+            let now = kept();
+            (now != before).then_some(()).ok_or(now)
+        });
         drop(home);
 
         let new = &start_ring(directory.path(), "new", 38_400, 3);
@@ -201,7 +216,12 @@ fn new_ring_restores_everything_with_the_sheet_and_names_what_it_skips() {
         assert!(!run(new, "site", "").stdout.contains("restore of"));
 
         let skipped = run(new, restore, &format!("{}\r\n", key.to_uppercase()));
-        for part in ["restored 2 files (10 B)", "lamp", "ring:restore-report/"] {
+        for part in [
+            "restored 2 files (10 B)",
+            "never had 1 file",
+            "lamp",
+            "ring:restore-report/",
+        ] {
             assert!(
                 skipped.code == 1 && skipped.stderr.contains(part),
                 "{skipped:?}"

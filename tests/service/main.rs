@@ -8,7 +8,7 @@
 //! | `client` | HTTP and JSON-RPC requests |
 //! | `health` | the catalogue of problems, and the readers that must agree on them |
 //! | `trash` | the trash that buckets have by default |
-//! | `council`, `watch`, `copy`, `restore`, `whole`, `notify` | workloads and their checks |
+//! | `council`, `watch`, `copy`, `restore`, `whole`, `first_copy`, `notify` | checked workloads |
 
 #[path = "../driver/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "the scenarios use the rest")]
@@ -21,6 +21,7 @@ mod copy;
 mod council;
 mod erasure;
 mod executor;
+mod first_copy;
 mod health;
 mod line;
 mod notify;
@@ -90,6 +91,16 @@ fn whole_ring_is_kept_while_buckets_change_and_comes_back_after_a_fire() {
 #[test]
 fn left_out_bucket_is_never_read_and_a_slow_copy_says_why() {
     run_seeds("left_out", whole::run_left_out);
+}
+
+#[test]
+fn first_copy_advances_although_its_link_ends_every_35_seconds() {
+    world::run(1, 1, first_copy::run_interrupted());
+}
+
+#[test]
+fn restore_names_each_part_that_the_first_copy_lacked() {
+    run_seeds("first_copy", first_copy::run_burnt);
 }
 
 #[test]

@@ -467,13 +467,15 @@ pub async fn run_left_out() {
     restore_at_full_speed(&mut source).await;
 }
 
-/// A copy in a bucket that has files is marked, and does not travel.
+/// A copy in a bucket that has files is marked, and does not travel. The owner is told so.
 async fn copy_what_is_left_out(source: &Source) {
     let copy = json!({"bucket": "diary", "key": "secret", "to": "photos/secret"});
     insist(HOME, "copy_object", copy).await;
     insist(HOME, "set_site", json!({"name": "site1", "unshare": "*"})).await;
     insist(HOME, "set_site", json!({"name": "site1", "share": "*"})).await;
     converge(source).await;
+    let at_home = insist(HOME, "get_sites", json!({})).await["files_only_at_home"].take();
+    assert_eq!(at_home, json!({"photos": 1}));
     insist(
         HOME,
         "remove_object",

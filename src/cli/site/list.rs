@@ -31,8 +31,11 @@ pub(super) async fn run(board: &mut Client, json: bool, out: &mut Out) -> Result
             show_incoming(site, out)?;
         }
     }
-    if !state.only_at_home.is_empty() {
-        let buckets = out.paint.warn(&escaped(&state.only_at_home.join(", ")));
+    let files = state.files_only_at_home.iter();
+    let files = files.map(|(bucket, count)| format!("{} in {bucket}", counted(*count, "file")));
+    let at_home = Vec::from_iter(state.only_at_home.iter().cloned().chain(files));
+    if !at_home.is_empty() {
+        let buckets = out.paint.warn(&escaped(&at_home.join(", ")));
         writeln!(out, "\nonly at home: {buckets}")?;
     }
     out.flush()?;

@@ -16,6 +16,9 @@ pub(super) struct Sites {
     /// The buckets of which no site has a copy.
     #[serde(default)]
     pub(super) only_at_home: Vec<String>,
+    /// The number of files in other buckets that are left out.
+    #[serde(default)]
+    pub(super) files_only_at_home: std::collections::BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -104,6 +107,8 @@ pub(super) struct CopyState {
     pub(super) missing_parts: Vec<String>,
     /// The keys that a restore has left, because they have another value here.
     pub(super) skipped: u64,
+    /// The files that a restore lacks, because they were left out of the copy.
+    pub(super) left_out: u64,
     /// The folder that lists what a restore did not bring.
     pub(super) report: Option<String>,
     pub(super) public: bool,
@@ -198,7 +203,8 @@ pub(super) fn some_of(names: &[String]) -> String {
 impl CopyState {
     /// Returns whether a restore has ended without something.
     pub(super) fn is_partial(&self) -> bool {
-        self.done && (self.missing > 0 || self.skipped > 0 || !self.missing_parts.is_empty())
+        let counts = [self.missing, self.skipped, self.left_out];
+        self.done && (counts != [0; 3] || !self.missing_parts.is_empty())
     }
 
     /// Returns whether a copy, or one of its parts, is known to lack something.

@@ -140,6 +140,10 @@ impl Sites<'_> {
         });
         let mut memory = memory.lock().await;
         let answer = encrypted.respond(&mut memory, request).await?;
+        self.with_pairing(site.pairing, |state| match memory.left_out() {
+            0 => state.left_out_files.remove(collection.share),
+            count => state.left_out_files.insert(collection.share.clone(), count),
+        });
         Ok((answer, memory.take_news()))
     }
 

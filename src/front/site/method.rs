@@ -69,6 +69,7 @@ impl Sites<'_> {
         let mut result = self.describe_sites(is_restricted);
         if !is_restricted && self.has_sites() {
             result["only_at_home"] = self.only_at_home().await.into();
+            result["files_only_at_home"] = json!(self.files_only_at_home());
             let sites = self.definitions();
             result["kept_buckets"] = sites.copied.keys().map(BucketName::as_str).collect();
         }
@@ -151,11 +152,14 @@ impl Sites<'_> {
             }
         }
         if let Some(share) = single("share")? {
+            // A bucket that is gone can be put back, so that the files from it travel.
+            let is_known = site.shares.contains(&share)
+                || (site.sharing.iter()).any(|it| it.left_out.contains(&share));
             if let Some(sharing) = &mut site.sharing {
                 sharing.left_out.retain(|it| *it != share);
             }
             if let Share::Bucket(bucket) = &share
-                && !site.shares.contains(&share)
+                && !is_known
             {
                 self.service.objects().bucket(bucket).await?;
             }

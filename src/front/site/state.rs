@@ -110,6 +110,8 @@ pub(super) struct Pairing {
     pub(super) progress: [Progress; 2],
     /// The time at which this board began to find out what its new parts lack.
     pub(super) measuring: Option<Time>,
+    /// The files of each shared bucket that stay at home, as the site's last pass has found them.
+    pub(super) left_out_files: BTreeMap<Share, u64>,
     /// What serves the site's encrypted copy, and when it was last asked.
     pub(super) serving: (Arc<tokio::sync::Mutex<encrypted::Memory>>, Time),
 }
@@ -130,6 +132,7 @@ impl Tables {
             is_local: false,
             progress: Default::default(),
             measuring: None,
+            left_out_files: BTreeMap::new(),
             serving: (Arc::default(), now),
         })
     }

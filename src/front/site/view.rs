@@ -3,7 +3,7 @@
 //! Boards ask each other for their links and the status of their copies. They do so periodically
 //! while the ring has a site, and before they dial or answer `get_sites`. Nothing of it is stored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use roundel_base::access::Scope;
 use roundel_base::call::{Call, Reply};
 use roundel_base::id::Id;
-use roundel_base::site::CopyStatus;
+use roundel_base::site::{CopyStatus, Share};
 use roundel_base::time::Time;
 use roundel_service::rpc::join_all;
 use roundel_wire::jsonrpc::{Json, Request, Response};
@@ -48,6 +48,8 @@ struct LinkReport {
     rate_kib: Option<u32>,
     #[serde(default)]
     is_local: bool,
+    #[serde(default)]
+    left_out_files: BTreeMap<Share, u64>,
 }
 
 impl Sites<'_> {
@@ -74,6 +76,7 @@ impl Sites<'_> {
             error: state.error.clone(),
             rate_kib: state.rate_kib,
             is_local: state.is_local,
+            left_out_files: state.left_out_files.clone(),
         });
         BoardReport {
             id: self.service.env().id,
@@ -274,6 +277,7 @@ impl Tables {
         }
         if let Some((_, link)) = holder {
             pairing.hello = link.hello.clone();
+            pairing.left_out_files.clone_from(&link.left_out_files);
             (pairing.rate_kib, pairing.is_local) = (link.rate_kib, link.is_local);
             pairing.open_link().inspect(|own| own.close());
         } else if own_age.is_some() {

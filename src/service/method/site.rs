@@ -63,7 +63,7 @@ pub(super) const METHODS: &[Method] = &[
         )],
         "{port, restricted, sites: [{name, paired, linked, last_seen_ago_s, allow, shares_ring, \
          ring_copy, remote_ring_copy, ring_restore, shares, copies, remote_copies, problem, …}], \
-         only_at_home?}",
+         only_at_home?, files_only_at_home?}",
         "Lists the sites, their links and their copies. The details need the scope write.",
     ),
     method(

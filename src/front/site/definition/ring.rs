@@ -141,6 +141,9 @@ pub(crate) struct RestorePart {
     pub(crate) is_lacking: bool,
     #[serde(rename = "k", default, skip_serializing_if = "is_default")]
     pub(crate) skipped: u64,
+    /// Its files that were left out of the copy.
+    #[serde(rename = "o", default, skip_serializing_if = "is_default")]
+    pub(crate) left_out: u64,
     /// The report of the restore has a file about it.
     #[serde(rename = "r", default, skip_serializing_if = "is_default")]
     pub(crate) has_report: bool,
@@ -256,6 +259,7 @@ impl RestorePart {
             missing: 0,
             is_lacking: false,
             skipped: 0,
+            left_out: 0,
             has_report: false,
         }
     }
@@ -355,7 +359,7 @@ impl Sites<'_> {
                 // An inventory says exactly what is missing.
                 it.is_lacking =
                     findings.is_lacking || (it.is_lacking && findings.missing.is_none());
-                it.skipped = findings.skipped;
+                (it.skipped, it.left_out) = (findings.skipped, findings.left_out);
                 it.has_report = findings.skipped > 0 || findings.missing > Some(0);
             }
             restore.skipped_keys.extend(findings.skipped_keys.clone());

@@ -97,7 +97,8 @@ impl<'a, R: Ring> Collection<'a, R> {
                 }
                 _ => {
                     let (files, next) = self.files(after, None).await?;
-                    let heads = files.iter().map(|(name, file)| head(name, file));
+                    let shared = files.iter().filter(|(_, file)| !self.is_left_out(file));
+                    let heads = shared.map(|(name, file)| head(name, file));
                     (heads.collect(), next)
                 }
             };
@@ -111,8 +112,8 @@ impl<'a, R: Ring> Collection<'a, R> {
         }
     }
 
-    /// Lists the next files. Keys that expire are among them only if the time is given, because a
-    /// restore by 0.2.0 would make them last forever.
+    /// Lists the next files, also those that are left out. Keys that expire are among them only if
+    /// the time is given, because a restore by 0.2.0 would make them last forever.
     pub(super) async fn files(
         &self,
         after: Option<String>,
@@ -123,11 +124,10 @@ impl<'a, R: Ring> Collection<'a, R> {
             share if self.left_out.contains(share) => Ok(Files::default()),
             Share::Bucket(bucket) => {
                 let (request, file) = (page_after(after), |key: &str, it| (key.to_owned(), it));
-                let mut page = self
+                let page = self
                     .objects
                     .list_complete_with(bucket, &request, file)
                     .await?;
-                page.entries.retain(|(_, file)| !self.is_left_out(file));
                 Ok((page.entries, page.next))
             }
             Share::Keys(prefix) => value::list_keys(ring, prefix, after).await,
@@ -141,7 +141,7 @@ impl<'a, R: Ring> Collection<'a, R> {
         }
     }
 
-    fn is_left_out(&self, file: &Object) -> bool {
+    pub(super) fn is_left_out(&self, file: &Object) -> bool {
         file.header(LEFT_OUT_FIELD).is_some_and(|origin| {
             let mut buckets = self.left_out.iter().filter_map(Share::bucket);
             buckets.any(|bucket| bucket.as_str() == origin)

@@ -1,5 +1,7 @@
 //! Keeps at home what comes from a bucket that is left out of an off-site copy.
 
+use std::collections::BTreeMap;
+
 use roundel_base::access::{Caller, Scope};
 use roundel_base::object::BucketName;
 use roundel_base::program::{Definition, Slot};
@@ -45,6 +47,27 @@ impl Sites<'_> {
             changes.extend(self.offer_change(offer, context)?);
         }
         Ok(changes)
+    }
+
+    /// Returns the number of files in each shared bucket that no site gets.
+    pub(crate) fn files_only_at_home(&self) -> BTreeMap<String, u64> {
+        let (sites, tables) = (self.definitions(), self.tables());
+        let at_home = |share: &Share| {
+            let sharing = sites.sites.values().filter(|it| sites.is_shared(it, share));
+            let counts = sharing.map(|site| {
+                tables
+                    .pairings
+                    .get(&site.pairing)?
+                    .left_out_files
+                    .get(share)
+            });
+            Some((share.to_string(), *counts.min()??))
+        };
+        let shares = tables
+            .pairings
+            .values()
+            .flat_map(|it| it.left_out_files.keys());
+        shares.filter_map(at_home).collect()
     }
 
     /// See `Service::follow_left_out`. An empty target is left out as a whole.

@@ -61,6 +61,7 @@ impl SiteView<'_> {
         };
         let sum = |of: fn(&RestorePart) -> u64| done().map(of).fold(0, u64::saturating_add);
         let (missing, skipped) = (sum(|it| it.missing), sum(|it| it.skipped));
+        let left_out = sum(|it| it.left_out);
         let mut parts = titles(|it| it.is_lacking);
         parts.extend(restore.absent.iter().map(title));
         let report = (done().any(|it| it.has_report))
@@ -80,6 +81,13 @@ impl SiteView<'_> {
                     missing_files(missing)
                 )
             }),
+            (left_out > 0).then(|| {
+                format!(
+                    "{}: the copy never had {} from a bucket that was left out.",
+                    titles(|it| it.left_out > 0).join(", "),
+                    counted(left_out, "file")
+                )
+            }),
             (skipped > 0).then(|| {
                 format!(
                     "This ring has kept its own value of {}: {}{more}.",
@@ -96,7 +104,7 @@ impl SiteView<'_> {
             row["problem"] = sentences(found.into_iter().flatten()).into();
         }
         let more = json!({"missing": missing, "missing_parts": parts, "skipped": skipped,
-            "skipped_keys": restore.skipped_keys, "report": report});
+            "skipped_keys": restore.skipped_keys, "left_out": left_out, "report": report});
         extend(row, more);
     }
 

@@ -83,7 +83,7 @@ import { ask, edit, reveal } from './dialog.js';
  * @property {Copy[]} copies
  * @property {Copy[]} remote_copies
  * @property {?string} problem
- * @typedef {{port: number, sites: Site[], only_at_home?: string[]}} State
+ * @typedef {{port: number, sites: Site[], only_at_home?: string[], files_only_at_home?: Record<string, number>}} State
  */
 
 const NAME_HINT = 'Up to 16 lower-case letters, digits and hyphens, such as `aunt`.';

@@ -1,7 +1,7 @@
 // The Sites view: a card for each paired ring, with the copies in both directions.
 
 import { Failure, call } from './wire.js';
-import { bytes, make } from './word.js';
+import { bytes, make, onlyAtHome } from './word.js';
 import { button, byId, quoted, render, report } from './dom.js';
 import { openSheet } from './site-key.js';
 import { ago, encryptionOf, iconOf, progressOf, reportLinkOf, showParts, some } from './site-state.js';
@@ -67,7 +67,8 @@ export async function load() {
 function show() {
   const names = state.sites.map((it) => it.name);
   render(byId('site-cards'), names, () => names.map(card));
-  report('site-home', state.only_at_home?.length ? `Only at home: ${some(state.only_at_home)}` : '');
+  const atHome = onlyAtHome(state);
+  report('site-home', atHome.length > 0 ? `Only at home: ${some(atHome)}` : '');
   for (const site of state.sites) {
     const id = `site-of-${site.name}`;
     const [tone, text] = linkOf(site);

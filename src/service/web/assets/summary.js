@@ -1,7 +1,7 @@
 // The Overview's summary: the backups, the room, the boards' last check, the off-site copies, and the other buckets.
 
 import { poll } from './wire.js';
-import { ago, bytes, icon, keyText, make, many } from './word.js';
+import { ago, bytes, icon, keyText, make, many, onlyAtHome } from './word.js';
 import { button, byId, render } from './dom.js';
 import { dataState } from './check.js';
 import { routeOf } from './object.js';
@@ -81,7 +81,7 @@ function copies() {
     const state = copy?.whole_at ? `${isCurrent ? '' : 'last '}complete ${ago(copy.whole_at)}` : 'not known to be complete';
     return [isCurrent ? 'good' : 'warn', `${share === '*' ? 'Your ring' : keyText(share, 40)} at ${site.name}: ${state}`];
   }));
-  if (facts.length && sites.only_at_home?.length) facts.push(['warn', `Only at home: ${sites.only_at_home.join(', ')}`]);
+  if (facts.length && onlyAtHome(sites).length) facts.push(['warn', `Only at home: ${onlyAtHome(sites).join(', ')}`]);
   return facts.length ? facts : [['', 'None, so everything is only at home. See Sites.']];
 }
 

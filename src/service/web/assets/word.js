@@ -184,3 +184,9 @@ export function ago(ms) {
 /** @param {string} text A board's message. Each "name (id)" in it becomes the label or the name. */
 export const named = (text) => text.replace(/([\w.-]+) \(([\da-f]{8})\)/g,
   (_, name, id) => [...labels].find(([hash]) => hash.startsWith(id))?.[1] ?? name);
+
+/**
+ * Returns the buckets and the files that have no off-site copy.
+ * @param {{only_at_home?: string[], files_only_at_home?: Record<string, number>}} sites
+ */
+export const onlyAtHome = (sites) => [...Object.entries(sites.files_only_at_home ?? {}).map(([bucket, files]) => `${many(files, 'file')} in ${bucket}`), ...sites.only_at_home ?? []];

@@ -31,6 +31,8 @@ pub struct Findings {
     pub missing: Option<u64>,
     /// The copy has lost a part of its inventory, or has none that can be trusted.
     pub is_lacking: bool,
+    /// See [`roundel_offsite::Root::left_out`].
+    pub left_out: u64,
     /// The number of keys that were not restored, and the first of them.
     pub skipped: u64,
     pub skipped_keys: Vec<String>,

@@ -39,6 +39,7 @@ impl<R: Ring> Pass<'_, R> {
                         (self.status.objects, self.status.bytes) = (0, 0);
                         (self.status.lacking, self.status.lacking_bytes) = (root.files, root.bytes);
                         self.notes.findings.is_public = root.is_public;
+                        self.notes.findings.left_out = root.left_out;
                         earlier_ms = Some(root.time_ms);
                         if self.host.has_unmeasured_copies() {
                             return Ok(Outcome::More);

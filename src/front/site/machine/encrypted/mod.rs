@@ -88,6 +88,11 @@ impl Memory {
         };
     }
 
+    /// Returns [`Root::left_out`] of the inventory that has answered the last request.
+    pub fn left_out(&self) -> u64 {
+        self.served.as_ref().map_or(0, |it| it.root.left_out)
+    }
+
     /// Returns whether new files were read since the last call.
     pub fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)

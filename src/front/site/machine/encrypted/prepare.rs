@@ -49,6 +49,8 @@ struct Draft {
     /// The number and the bytes of all files, and of those whose content is new.
     all: [u64; 2],
     new: [u64; 2],
+    /// See [`Root::left_out`].
+    left_out: u64,
     is_repacking: bool,
 }
 
@@ -173,7 +175,9 @@ impl<R: Ring> Encrypted<'_, R> {
             let (after, now_ms) = (work.draft.after.clone(), (self.clock)().wall.0);
             let (files, next) = self.collection.files(after, Some(now_ms)).await?;
             for (name, file) in files {
-                if !self.add(work, memory, (&name, &file), end).await? {
+                if self.collection.is_left_out(&file) {
+                    work.draft.left_out += 1;
+                } else if !self.add(work, memory, (&name, &file), end).await? {
                     return Ok(false);
                 }
                 work.draft.after = Some(name);
@@ -359,6 +363,7 @@ impl<R: Ring> Encrypted<'_, R> {
             is_public: self.is_public,
             files: draft.all[0],
             bytes: draft.all[1],
+            left_out: draft.left_out,
             pages: draft.pages.clone(),
         };
         if root != *last && !(root.pages.is_empty() && last.pages.is_empty()) {
