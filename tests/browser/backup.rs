@@ -175,7 +175,7 @@ fn resume_after_the_loss_of_the_key(browser: &Browser, root: &Path) {
 
 /// The job of an earlier release is marked until a new block has replaced it.
 fn renew_an_earlier_job(browser: &Browser, root: &Path) {
-    run(root, "sed -i 's/ job=3 / /' $backup/run; $backup/run now");
+    run(root, "sed -i 's/ job=4 / /' $backup/run; $backup/run now");
     browser.wait_for_text("#computer-rows", "from an earlier release");
     browser.wait_for_text("#computer-rows button.strong", "Renew");
     browser.click("#computer-rows button.strong");

@@ -233,6 +233,7 @@ fn label(state: State, kind: Kind, fault: Option<&JobFault>, site: Option<&str>)
         (State::Stopped, _) => "Stopped",
         (State::Refused, _) => "Refused by the ring",
         (State::Failed, Some(JobFault::FolderMissing { .. })) => "A folder is missing",
+        (State::Failed, Some(JobFault::FolderLeftOut { .. })) => "A folder is left out",
         (
             State::Failed,
             Some(JobFault::FilesUnreadable { .. } | JobFault::FoldersUnreadable { .. }),

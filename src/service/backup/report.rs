@@ -61,16 +61,18 @@ impl JobReport {
         let number = |name| values(name).next()?.parse::<u64>().ok();
         let count = |name| number(name).unwrap_or(0);
         let time_ms = |name| Some(count(name).saturating_mul(1_000)).filter(|it| *it > 0);
+        let missing = values("missing").next().map(|it| plain(it, PATH_CHARS_MAX));
         let fault = match values("state").next()? {
             "good" => None,
             "missing" => Some(JobFault::FolderMissing {
-                path: plain(values("missing").next().unwrap_or_default(), PATH_CHARS_MAX),
+                path: missing.unwrap_or_default(),
             }),
-            "incomplete" => Some(match count("closed") {
-                0 => JobFault::FilesUnreadable {
+            "incomplete" => Some(match (missing, count("closed")) {
+                (Some(path), _) => JobFault::FolderLeftOut { path },
+                (None, 0) => JobFault::FilesUnreadable {
                     count: count("locked"),
                 },
-                count => JobFault::FoldersUnreadable { count },
+                (None, count) => JobFault::FoldersUnreadable { count },
             }),
             "shrunk" => Some(JobFault::Shrunk),
             "unscheduled" => Some(JobFault::Unscheduled),
@@ -113,6 +115,8 @@ mod tests {
         assert_eq!(fault(b"\xef\xbb\xbfstate=good\r\nlocked=3\r\n"), Some(None));
         assert_eq!(fault(b"\xff"), None);
         assert_eq!(fault(b"state=new"), Some(Some(JobFault::Failed)));
+        let left_out = Some(Some(JobFault::FolderLeftOut { path: "/a".into() }));
+        assert_eq!(fault(b"state=incomplete\nmissing=/a"), left_out);
         let report = JobReport::parse(b"state=incomplete\nlocked=3\nclosed=1\ngood_s=7").unwrap();
         assert_eq!(report.fault, Some(JobFault::FoldersUnreadable { count: 1 }));
         assert_eq!((report.good_ms, report.unreadable_files), (Some(7_000), 2));

@@ -61,9 +61,10 @@ fn run(system: &'static str, scenario: &'static str) {
             ("authority", authority["pem"].as_str().unwrap().trim()),
         ];
         fs::write(directory.path().join("block"), block(system, &values)).unwrap();
-        // The PID namespace ends the jobs that the mocked schedulers have started.
+        // The PID namespace ends the jobs that the mocked schedulers have started. A scenario
+        // may change the host name in its UTS namespace.
         let mut command = bound_command("unshare");
-        command.args(["-pf", "--mount-proc", "--kill-child", "sh"]);
+        command.args(["-pfu", "--mount-proc", "--kill-child", "sh"]);
         command.arg(Path::new(ROOT).join("tests/daemon/job/scenarios.sh"));
         command.args([system, scenario]).env("ROUNDEL", ROUNDEL);
         if scenario != WITH_OWN_KEY {
@@ -109,6 +110,15 @@ on_both! {
     restore_checks_the_room_and_judges_errors_by_their_text,
     cloud_files_are_left_out_where_restic_can,
     own_folder_is_left_out_and_yes_is_an_answer,
+    chosen_folder_is_backed_up_or_refused,
+    caches_and_trash_are_left_out_and_not_missed,
+    damaged_snapshot_is_removed,
+    computer_keeps_its_name_and_prunes_only_its_own_days,
+}
+
+#[test]
+fn timer_runs_after_a_reboot_with_an_encrypted_home() {
+    run("linux", "timer_runs_after_a_reboot_with_an_encrypted_home");
 }
 
 #[test]

@@ -11,7 +11,7 @@ oldest_curl_reports_and_a_blocked_one_stops_no_backup() {
     mock curl "exec python3 '$tests/old_curl.py' \"\$CURL\" \"\$@\""
     mock curl.exe 'exec curl --tls-max 1.2 "$@"'
     paste_block
-    reported state=good job=3 "computer=$(uname -n)" files=1 "folder=$HOME/Documents"
+    reported state=good job=4 "computer=$(uname -n)" files=1 "folder=$HOME/Documents"
     mock curl 'exit 7'
     job now
     has printed 'The backup is good'
@@ -135,6 +135,9 @@ untidy_list_of_folders_means_the_same() {
     reported files=2 "folder=$HOME/My music" "folder=$HOME/Pictures"
     paste_block
     reported files=3 "folder=$HOME/Pictures" "folder=$HOME/Documents"
+    printf '# None\r\n' >"$backup/folders"
+    job now
+    reported state=good "folder=$HOME"
 }
 
 damaged_backup_is_repaired_and_restored() {
@@ -272,6 +275,119 @@ own_folder_is_left_out_and_yes_is_an_answer() {
     if grep /backups/laptop listed; then return 1; fi
 }
 
+chosen_folder_is_backed_up_or_refused() {
+    kept='.cache/my [1] $models'
+    mkdir -p "home/$kept" && seq 1000 >"home/$kept/weights" && echo b >home/.cache/junk
+    # The list changes while restic runs.
+    mock restic 'case $* in *backup\ --json*) cat "$COMPUTER/late" >>folders 2>/dev/null ;; esac; exec "$RESTIC" "$@"'
+    paste_block
+    printf '%s\n' "$HOME" "$kept" >"$backup/folders"
+    echo Late >late
+    job now
+    rm late
+    reported state=good "folder=$HOME/.cache/my .*"
+    if grep Late report; then return 1; fi
+    restic_of_job ls latest >listed
+    has listed /weights
+    if grep /junk listed; then return 1; fi
+    job restore Pictures
+    restored=$(echo "$HOME"/restored-*)
+    printf '%s\n' "$HOME" "$restored" >"$backup/folders"
+    job_fails now
+    has printed "^$restored"
+    has printed 'LACKS A FOLDER.*CACHEDIR.TAG'
+    reported state=incomplete "missing=$restored"
+    "$ROUNDEL" status >status || :
+    has status 'A folder is left out'
+    echo y | job repair
+    reported state=good
+    if grep restored- report "$backup/folders"; then return 1; fi
+    rm "$restored/CACHEDIR.TAG" && echo "$restored" >>"$backup/folders"
+    job now
+    restic_of_job ls latest >listed
+    has listed "^$restored/.*/photo"
+}
+
+caches_and_trash_are_left_out_and_not_missed() {
+    set -- Library/Caches/Google .Trash .local/share/Trash/files .var/app/org.gimp.GIMP/cache
+    if [ "$system" = windows ]; then
+        set -- 'AppData/Local/Google/Chrome/User Data/Default/Cache' AppData/Local/Temp '$RECYCLE.BIN/S-1'
+    fi
+    for folder; do mkdir -p "home/$folder" && head -c 100000 /dev/urandom >"home/$folder/junk"; done
+    for folder in Library/Mail AppData/Local/Microsoft/Outlook; do mkdir -p home/$folder && echo a >home/$folder/mail; done
+    sed -i "s/\(^folder=\| -folder \)'Documents'/\1''/" block
+    paste_block
+    restic_of_job ls latest >listed
+    [ "$(grep -c '/mail$' listed)" = 2 ]
+    if grep /junk listed; then return 1; fi
+    # The job of 0.2.0 has counted the caches.
+    restic_of_job backup --json --quiet --exclude .config --exclude .cache "$HOME" >counted
+    jq -r 'select(.snapshot_id) | .snapshot_id' counted >"$backup/snapshot"
+    jq -r 'select(.snapshot_id) | .total_bytes_processed' counted >"$backup/bytes"
+    echo $(($(date +%s) - 3600)) >"$backup/good_s"
+    paste_block
+    for folder; do rm "home/$folder/junk"; done
+    job now
+    reported state=good
+}
+
+damaged_snapshot_is_removed() {
+    paste_block
+    damaged=$(restic_of_job --quiet list snapshots)
+    job now
+    intact=$(cat "$backup/snapshot")
+    head -c 300 /dev/urandom >noise && s3 "snapshots/$damaged" -T noise
+    job_fails now
+    reported state=damaged
+    job repair </dev/null
+    reported state=good
+    cmp noise "$backup/damaged-$damaged"
+    restic_of_job --quiet list snapshots >listed
+    has listed "^$intact"
+    if grep "$damaged" listed; then return 1; fi
+}
+
+# days_of HOST: prints the number of its snapshots.
+days_of() {
+    restic_of_job snapshots --json --host "$1" | jq length
+}
+
+computer_keeps_its_name_and_prunes_only_its_own_days() {
+    hostname laptop
+    paste_block
+    hostname dhcp-17
+    job now
+    has "$backup/computer" '^laptop$'
+    paste_block
+    reported computer=laptop
+    [ "$(days_of laptop) $(days_of dhcp-17)" = '3 0' ]
+    # Its own next run would keep only one of these days. A new computer of the same name takes over.
+    for hour in 10 11 12; do restic_of_job backup --host laptop --time "$(date +%F -d '40 days ago') $hour:00:00" "$HOME/Documents"; done
+    hostname laptop
+    find "$backup" -type f ! -name password -delete
+    paste_block
+    reported state=good 'computer=laptop-20.*'
+    [ "$(days_of laptop)" = 6 ]
+}
+
+timer_runs_after_a_reboot_with_an_encrypted_home() {
+    mock loginctl 'echo "$2" >"$COMPUTER/linger"'
+    paste_block
+    has linger enable-linger
+    # After the reboot, a lingering systemd has not read the timer. Then the desktop starts.
+    mock systemctl 'cd "$COMPUTER"; case $2 in daemon-reload) touch read ;; start) [ -e read ] && echo "$3" >active && start-job ;; esac'
+    eval "$(sed -n 's/^Exec=//p' home/.config/autostart/*.desktop)"
+    has active '^roundel-backup-laptop.timer$'
+    for kind in 'stat ecryptfs' 'stat fuseblk' 'lsattr /home/anna Encrypted, Extents' homed; do
+        if [ "$kind" = homed ]; then touch home/.identity; else mock "${kind%% *}" "echo ${kind#* }"; fi
+        rm linger
+        job schedule
+        has linger disable-linger
+        has printed 'only while you are logged in'
+        rm -f "bin/${kind%% *}"
+    done
+}
+
 # An earlier job uploads its report without a hash, and lacks some files until the block is pasted again.
 job_of_an_earlier_release_still_reports() {
     paste_block
@@ -279,9 +395,9 @@ job_of_an_earlier_release_still_reports() {
     s3 roundel-report.txt -T earlier
     s3 roundel-report.txt | cmp earlier
     echo 'header = x-amz-content-sha256:UNSIGNED-PAYLOAD' >>"$backup/login"
-    (cd "$backup" && rm system started set_up_s cause chosen)
+    (cd "$backup" && rm system started set_up_s cause chosen computer)
     paste_block
-    reported state=good job=3
+    reported state=good job=4 "computer=$(uname -n)"
 }
 
 job_follows_winget_and_onedrive() {

@@ -43,6 +43,10 @@ pub enum JobFault {
     FolderMissing {
         path: String,
     },
+    /// A chosen folder has files, but restic has stored none of them.
+    FolderLeftOut {
+        path: String,
+    },
     FilesUnreadable {
         count: u64,
     },
@@ -212,6 +216,10 @@ impl JobFault {
             JobFault::FolderMissing { path } => (
                 "has stopped",
                 format!("Its folder {path} is missing, empty or unreadable."),
+            ),
+            JobFault::FolderLeftOut { path } => (
+                "is incomplete",
+                format!("Its folder {path} is marked as a cache, or is only in the cloud."),
             ),
             JobFault::FilesUnreadable { count } => lacks(counted(*count, "file")),
             JobFault::FoldersUnreadable { count } => lacks(counted(*count, "folder")),

@@ -23,8 +23,10 @@ import * as unlock from './unlock.js';
 const REFRESH_MS = 5000;
 /** The first version of the job that has the modes `address` and `remove`. */
 const JOB_WITH_MODES = 2;
-/** The one that this page installs. Its restore checks the room. */
-const CURRENT_JOB = 3;
+/** The first one whose restore checks the room. */
+const JOB_WITH_ROOM_CHECK = 3;
+/** The one that this page installs. */
+const CURRENT_JOB = 4;
 /** @type {Record<string, string>} */
 const NOTES = {
   stopped: 'The ring does not have this backup’s S3 key. Set it up again, or retire it if it is no longer needed. What was backed up is kept. If its program has a new key already, this ends when that uploads something new.',
@@ -179,7 +181,7 @@ async function restore(bucket) {
   if (!job) return openSheet(bucket);
   return reveal(`Restore ${bucket}`, ['For some files or an earlier day, choose Open instead.',
     `On a new computer, choose Open, and download each folder that was backed up (${job.folders.join(', ') || 'your home folder'}). Unpack its archive, with the hidden files, into that folder’s new place, and delete it. Then choose Back up this computer.`, ...pasting(job, bucket, 'restore'),
-    `It copies the last good backup into a new folder, and changes none of your files. ${job.version >= CURRENT_JOB ? 'It checks first that there is room.'
+    `It copies the last good backup into a new folder, and changes none of your files. ${job.version >= JOB_WITH_ROOM_CHECK ? 'It checks first that there is room.'
       : 'Check first that the disk has room for all of it: this computer’s job does not.'}`]);
 }
 

@@ -13,6 +13,8 @@ $patience = 60
 $commandSecondsMax = 86400
 # More unreadable files than this are a problem.
 $lockedMax = 20
+$caches = '.cache|AppData/Local/Temp|AppData/Local/npm-cache|AppData/Local/pip/cache|AppData/Local/Packages/*/TempState|Windows/INetCache|User Data/*/Cache|User Data/*/Code Cache|Service Worker/CacheStorage|Firefox/Profiles/*/cache2|$RECYCLE.BIN|$Recycle.Bin'
+$inCache = '/(' + ($caches -replace '[.$]', '[$0]' -replace '[*]', '[^/]*') + ')/'
 # restic's errors in a restore that leave every file's content complete, and those that prove damage.
 $harmless = ': (failed to restore timestamp|error restoring (creation time|file attributes|security descriptor)|set EA failed|lchown|chmod|UtimesNano|symlink)[: ]'
 $damage = 'not found in (repository|pack)|ciphertext verification|wrong (data|hash)|invalid hash|decompressing blob|Unknown blob|key does not exist'
@@ -27,11 +29,10 @@ function Request([string]$to, [string]$path, [string[]]$options = @()) {
     curl.exe -q -fs --cacert authority.crt --ssl-revoke-best-effort --noproxy '*' --connect-timeout 5 -m 60 @options --connect-to "::$to" "https://roundel.local/$path"
 }
 
-# A signature does not reveal the key. curl before 7.87 always signs the hash of the body, and before 7.86 the
-# host without its port, so the headers say just that.
+# A signature does not reveal the key. curl before 7.87 always signs the hash of the body, so the header says that.
 function Signed([string]$to, [string]$file, [string[]]$options = @(), [byte[]]$body = @()) {
     $digest = [BitConverter]::ToString([Security.Cryptography.SHA256]::Create().ComputeHash($body)).Replace('-', '').ToLower()
-    Request $to "$bucket/$file" (@('-K', 'login', '-H', "Host: $($to -replace ':\d+$')", '-H', "x-amz-content-sha256: $digest") + $options)
+    Request $to "$bucket/$file" (@('-K', 'login', '-H', "x-amz-content-sha256: $digest") + $options)
 }
 
 # Runs restic, and kills it once the condition holds for the seconds waited. Returns the lines of both its streams.
@@ -156,8 +157,8 @@ function Finish([string]$state, [string]$message) {
     Write-Host $message
     Save cause $message
     $counts = 'good_s', 'verified_s', 'files', 'bytes', 'locked', 'closed' | ForEach-Object { "$_=$(Number $_)" }
-    $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(@(ReadFolders) + @(Load followed) | ForEach-Object { "folder=$_" })
-    $text = (@("state=$state", 'job=3', "computer=$([Environment]::MachineName)", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "home=$HOME", "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
+    $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(@(Load chosen) + @(Load followed) | ForEach-Object { "folder=$_" })
+    $text = (@("state=$state", 'job=4', "computer=$(Load computer)", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "home=$HOME", "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
     $report = [Text.Encoding]::UTF8.GetBytes($text)[0..3999]
     [IO.File]::WriteAllBytes("$here/report", $report)
     Signed (Load host) roundel-report.txt '-X', 'PUT', '-H', 'Content-Type: text/plain', '--data-binary', '@report' $report >$null
@@ -174,7 +175,7 @@ function Resolve([string]$path) {
 }
 
 function HasFile([string]$path) {
-    [IO.Directory]::Exists($path) -and (Get-ChildItem -File -Recurse -LiteralPath $path -ErrorAction Ignore | Select-Object -First 1)
+    [IO.Directory]::Exists($path) -and (Get-ChildItem -File -Force -Recurse -LiteralPath $path -ErrorAction Ignore | Where-Object Name -NotIn 'desktop.ini', 'Thumbs.db' | Select-Object -First 1)
 }
 
 # Returns the paths in folders, whichever editor has saved it.
@@ -191,11 +192,24 @@ function Relocated([string]$path) {
     }
 }
 
+function Places([string]$path) { @($path) + @(Relocated $path) | ForEach-Object { Resolve $_ } | Where-Object { HasFile $_ } }
+
+# A snapshot has C:\Users as /C/Users.
+function InSnapshot([string]$path) { $path -replace '^(\w):', '/$1' -replace '\\', '/' -replace '(?<=.)/$' }
+
+function DropsMissing {
+    Load missing | Write-Host
+    $kept = Load chosen | Where-Object { $_ -notin @(Load missing) }
+    if ($kept -and (Agrees 'Stop backing them up?')) { Save folders $kept; Save chosen $kept; Save missing; $true }
+}
+
 # Saves the folders to back up as found, and those within them that cannot be opened as denied.
 function ListFolders {
     $found, $followed, $missing, $links, $unplugged, $seen = @(), @(), @(), @(), @(), @(Load seen)
-    foreach ($it in ReadFolders) {
-        $real = @(@($it) + @(Relocated $it) | ForEach-Object { Resolve $_ } | Where-Object { HasFile $_ })
+    Save chosen (ReadFolders)
+    if (-not (Load chosen)) { Save chosen $HOME; Save folders (@(Load folders) + $HOME) }
+    foreach ($it in Load chosen) {
+        $real = @(Places $it)
         if ($real) { $found += $real } else { $missing += $it }
     }
     # A subfolder that has moved to another disk stays in the backup. Other links may lead anywhere.
@@ -229,13 +243,22 @@ function Check([string[]]$options = @()) {
     $false
 }
 
-# restic keeps using a pack with wrong bytes. Its name is its hash, which proves the damage. A copy stays here.
-# restic 0.17 saves the intact parts.
-function SetDamagedPacksAside {
+# A file's name is its hash, which proves the damage.
+function IsCorrupt([string]$file) {
+    Signed (Load host) $file '-o', 'pack'
+    -not $LASTEXITCODE -and (Get-FileHash pack -ErrorAction Stop).Hash -ne ($file -replace '.*/')
+}
+
+# restic keeps using a file with wrong bytes. A copy stays here. restic 0.17 saves the intact parts of a pack.
+function SetDamagedFilesAside {
+    foreach ($id in @(Restic --quiet list snapshots) -match '^[0-9a-f]{64}$') {
+        if (-not (IsCorrupt "snapshots/$id")) { continue }
+        "Removing the damaged snapshot $id."
+        Copy-Item pack "damaged-$id"; Signed (Load host) "snapshots/$id" '-X', 'DELETE'
+    }
     $said = "$(Restic check --read-data)"
     foreach ($id in @(Restic --quiet list packs) -match '^[0-9a-f]{64}$' | Where-Object { $said -match "(pack|want) $($_.Substring(0, 8))" }) {
-        Signed (Load host) "data/$($id.Substring(0, 2))/$id" '-o', 'pack'
-        if ($LASTEXITCODE -or (Get-FileHash pack -ErrorAction Stop).Hash -eq $id) { continue }
+        if (-not (IsCorrupt "data/$($id.Substring(0, 2))/$id")) { continue }
         Restic repair packs $id
         if ($LASTEXITCODE) { Finish damaged 'The backup is DAMAGED. Run "winget upgrade restic.restic", and repair it again.' }
     }
@@ -260,14 +283,27 @@ function Verify {
     Save verified_s $now
 }
 
+# restic leaves out tagged caches and files in the cloud without an error. It cannot list a network share alone.
+function GaveFiles([string]$id, [string]$path) {
+    if ($path -match '^\\\\') { return -not [IO.File]::Exists("$path/CACHEDIR.TAG") }
+    if (Restic --no-lock ls --json --recursive $id (InSnapshot $path) | Where-Object { $_ -match '"type":"file"' -and $_ -notmatch '"name":"(CACHEDIR.TAG|desktop.ini|Thumbs.db)"' } | Select-Object -First 1) { return $true }
+    if ($LASTEXITCODE) { Finish failed 'The backup could not be checked.' }
+}
+
 # Ends the run if the new snapshot lacks more than the owner has accepted.
 function Judge([object]$summary) {
     if ((Load denied | Where-Object { $_ -notin @(Load denied.accepted) }) -or (Number locked) -gt (Number locked.accepted) + $lockedMax) {
         if (-not (Agrees 'Leave out what cannot be read?')) { Finish incomplete 'The backup is INCOMPLETE. Make the folders and files readable that Repair names.' }
         Save denied.accepted (Load denied); Save locked.accepted (Number locked)
     }
+    Save missing (Load chosen | Where-Object { -not (Places $_ | Where-Object { GaveFiles $summary.snapshot_id $_ }) })
+    if (Load missing) {
+        'NO FILE of these folders is in the backup:'
+        if (-not (DropsMissing)) { Finish incomplete 'The backup LACKS A FOLDER. Delete the file CACHEDIR.TAG in it or above it, or download its files from the cloud. To give it up, choose Repair.' }
+    }
+    # The job before this one may have counted caches.
+    if ((Load snapshot) -and (Number good_s) -lt (Number set_up_s)) { Describe (Load snapshot) | ForEach-Object { $name, $value = $_ -split '='; Save $name $value } }
     $files, $bytes = $summary.total_files_processed, $summary.total_bytes_processed
-    if (-not $files) { Finish failed 'The backup holds NO FILES. Those that are only in the cloud are left out.' }
     if ($files * 3 -lt (Number files) * 2 -or $bytes * 3 -lt (Number bytes) * 2) {
         "The backup has SHRUNK from $(Number files) files and $(Number bytes) bytes to $files and $bytes."
         if (-not (Agrees 'Did you remove them on purpose?')) { Finish shrunk 'Files are MISSING. All earlier backups are kept. Unless you removed them on purpose, get them back with Open on the web page. Then choose Repair.' }
@@ -275,14 +311,14 @@ function Judge([object]$summary) {
     Save files $files; Save bytes $bytes; Save snapshot $summary.snapshot_id; Save good_s $now
 }
 
-# Returns the newest snapshot's id and size, as the lines of a report.
-function DescribeLatest {
+# Returns a snapshot's id, and its size without caches, as the lines of a report.
+function Describe([string]$id) {
     [long]$files, [long]$bytes = 0, 0
-    Restic --no-lock ls --json latest | ForEach-Object {
-        if ($_ -match '"type":"file"') { $files++; $bytes += '0' + [regex]::Match($_, '(?<="size":)\d+').Value }
+    Restic --no-lock ls --json $id | ForEach-Object {
+        if ($_ -match '"type":"file"' -and $_ -cnotmatch $inCache) { $files++; $bytes += '0' + [regex]::Match($_, '(?<="size":)\d+').Value }
         elseif ($_ -match '"id":"') { $_ -replace '.*"id":"([0-9a-f]+).*', 'snapshot=$1' }
     }
-    "files=$files", "bytes=$bytes"
+    if (-not $LASTEXITCODE) { "files=$files", "bytes=$bytes" }
 }
 
 # Returns the folders of an earlier report, with this home folder in place of the earlier one.
@@ -306,30 +342,30 @@ function BackUp {
     # which may have no report.
     if (-not (Load files)) {
         Signed (Load host) roundel-report.txt '-o', 'earlier'
-        $earlier = @(if ($LASTEXITCODE) { DescribeLatest } else { Load earlier })
+        $earlier = @(if ($LASTEXITCODE) { Describe latest } else { Load earlier })
         Save folders (@(Load folders) + @(EarlierFolders $earlier) | Select-Object -Unique)
         'good_s', 'snapshot', 'bytes', 'files' | ForEach-Object { Save $_ ($earlier -match "^$_=" -replace '.*=') }
     }
-    if (-not (Load folders)) { Save folders $HOME }
     ListFolders
     if (Load missing) {
-        'These folders are missing, empty or unreadable:'; Load missing
-        if (-not ((Load found) -and (Agrees 'Stop backing them up?'))) { Finish missing 'NO BACKUP was made, because a folder is missing. Bring it back. If it has moved, choose Add a folder on the web page, and then Repair.' }
-        Save folders (ReadFolders | Where-Object { $_ -notin @(Load missing) }); Save missing
+        'These folders are missing, empty or unreadable:'
+        if (-not (DropsMissing)) { Finish missing 'NO BACKUP was made, because a folder is missing. Bring it back. If it has moved, choose Add a folder on the web page, and then Repair.' }
     }
     Restic --quiet unlock
     # Without this option, restic downloads every file that is only in the cloud.
     $options = @(if (@(Restic backup --help) -match 'exclude-cloud-files') { '--exclude-cloud-files' })
     if ($mode -eq 'repair' -and ((Load damaged) -or -not (Check @(Load check-options)))) {
         RebuildIndex '--read-all-packs'
-        SetDamagedPacksAside
+        SetDamagedFilesAside
         RebuildIndex
         $options += '--force'
     }
     if ($mode -eq 'repair') { Save check-options }
+    # A chosen folder in a cache is kept. A job's own folder, once restored, would bring back an old key and state.
+    $paths = @(@(Load found) -replace '\\', '/' -replace '.+', '!$0/' -match $inCache) + $here
+    Save excluded ("$caches|AppData/Local/roundel/backups".Replace('$', '$$').Split('|') + @($paths -replace '[[*$]', '?'))
     foreach ($try in 1, 2) {
-        # A job's own folder, once restored, would bring back a key and a state that no longer hold.
-        $lines = @(Restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp --exclude AppData/Local/roundel/backups "--exclude=$here" @options)
+        $lines = @(Restic backup --json --quiet --host (Load computer) --files-from-verbatim found --exclude-caches --exclude-file excluded @options)
         if (-not $script:isStalled) { break }
         'The board stopped answering.'
         FindRing
@@ -345,8 +381,8 @@ function BackUp {
     if (Load damaged) { Finish damaged 'The backup is DAMAGED. Choose Repair on the web page.' }
     if (-not $summary) { Finish failed "NO BACKUP was made: $((@('restic did not finish. The next run continues.') + $lines -ne '')[-1])" }
     Judge $summary
-    # Snapshots with other folders expire with the rest. The last ones of an earlier computer stay.
-    Restic --quiet forget --group-by host --keep-within '7d' --keep-weekly 5 --keep-monthly 12 --prune
+    # Snapshots with other folders expire with the rest. Those of an earlier computer stay.
+    Restic --quiet forget --host (Load computer) --group-by host --keep-within '7d' --keep-weekly 5 --keep-monthly 12 --prune
     if ($mode -ne 'locked' -and $now - (Number started) -gt 259200) {
         Save last
         Finish unscheduled "The backup was made, but NO DAILY BACKUP runs. Choose Repair on the web page, or see the task $task in Task Scheduler."
@@ -410,8 +446,7 @@ function Restore {
         if ($words[$at] -match '^\d{4}-\d\d-\d\d$') { $day = $words[$at] }
         elseif ($words[$at] -eq 'to' -and $words[$at + 1]) { $place = & $absolute $words[++$at] }
         elseif ($folder -ne '/') { 'Give a day as in 2026-12-22, and one folder. Put a name with spaces in quotes.'; exit 2 }
-        # A snapshot has C:\Users as /C/Users.
-        else { $folder = (& $absolute $words[$at]) -replace '^(\w):', '/$1' -replace '\\', '/' -replace '(?<=.)/$' }
+        else { $folder = InSnapshot (& $absolute $words[$at]) }
     }
     if (-not [IO.Directory]::Exists($place)) { "There is no folder $place to restore into."; exit 1 }
     FindRing

@@ -15,7 +15,10 @@ set -eu
 cd "${0%/*}"
 mode=${1:-scheduled} bucket=${PWD##*/} system=$(cat system)
 job=roundel-backup-$bucket run=.config/roundel/backups/$bucket/run
-plist=$HOME/Library/LaunchAgents/$job.plist unit=${XDG_CONFIG_HOME:-$HOME/.config}/systemd/user/$job
+plist=$HOME/Library/LaunchAgents/$job.plist config=${XDG_CONFIG_HOME:-$HOME/.config}
+unit=$config/systemd/user/$job login=$config/autostart/$job.desktop
+caches='.cache|.var/app/*/cache|.npm/_cacache|Library/Caches|Xcode/DerivedData|Service Worker/CacheStorage|.Trash|.Trashes|.Trash-*|.local/share/Trash'
+in_cache=/\($(echo "$caches" | sed 's,[.],[.],g; s,[*],[^/]*,g')\)/
 # More unreadable files than this are a problem.
 locked_max=20
 # The time that restic gets to open the backup, and the interval at which a run checks that it still can.
@@ -152,10 +155,14 @@ END
         launchctl print "gui/$(id -u)/$job" >/dev/null 2>&1 || launchctl bootstrap "gui/$(id -u)" "$plist"
         launchctl kickstart "gui/$(id -u)/$job" && wait_for_start
     elif systemctl --user show-environment >/dev/null 2>&1; then
-        mkdir -p "${unit%/*}"
+        mkdir -p "${unit%/*}" "${login%/*}"
         printf '%s\n' '[Service]' Type=oneshot Nice=10 "ExecStart=/bin/sh \"%h/$run\"" >"$unit.service"
         printf '%s\n' '[Timer]' OnCalendar=hourly '[Install]' WantedBy=timers.target >"$unit.timer"
-        loginctl --no-ask-password enable-linger || echo 'Backups run only while you are logged in.'
+        # Lingering starts systemd before an encrypted home folder is open. Not every kind can be detected.
+        printf '%s\n' '[Desktop Entry]' Type=Application "Name=$job" "Exec=sh -c \"systemctl --user daemon-reload; systemctl --user start $job.timer\"" >"$login"
+        linger=enable
+        if { stat -fc %T ~/; lsattr -dl ~/ | sed 's/.* Encrypted.*/ecryptfs/'; } 2>&1 | grep -qE '^(ecryptfs|fuse)' || [ -e ~/.identity ]; then linger=disable; fi
+        { loginctl --no-ask-password $linger-linger && [ $linger = enable ]; } || echo 'Backups run only while you are logged in.'
         systemctl --user daemon-reload && systemctl --user enable --now "$job.timer" &&
             systemctl --user start --no-block "$job.service" && wait_for_start
     elif command -v crontab >/dev/null; then
@@ -173,7 +180,7 @@ unschedule() {
     if [ -e "$plist" ]; then launchctl bootout "gui/$(id -u)/$job" || :; fi
     if [ -e "$unit.timer" ]; then systemctl --user disable --now "$job.timer" || :; fi
     if crontab -l 2>/dev/null | grep -qF "$run"; then set_cron; fi
-    rm -f "$plist" "$unit.timer" "$unit.service" started
+    rm -f "$plist" "$unit.timer" "$unit.service" "$login" started
     echo "The daily backup is off. The ring keeps its files, and their password stays in $PWD/password"
 }
 
@@ -201,7 +208,7 @@ notify() {
 finish() {
     printf '%s\n' "$2" | tee cause
     {
-        printf '%s\n' "state=$1" job=3 "computer=$(uname -n)" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)" "home=${HOME%/}"
+        printf '%s\n' "state=$1" job=4 "computer=$(cat computer)" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)" "home=${HOME%/}"
         for name in good_s verified_s files bytes locked closed; do echo "$name=$(number $name)"; done
         echo "snapshot=$(grep -s . snapshot)"
         echo "links=$(grep -c . links)"
@@ -261,6 +268,7 @@ read_folders() {
 # Writes the folders to back up to `found`, and those within them that cannot be opened to `denied`.
 list_folders() {
     read_folders >chosen && : >missing
+    [ -s chosen ] || { echo >>folders && printf '%s\n' "$HOME" | tee chosen >>folders; }
     while IFS= read -r it; do
         (cd -P "$it" 2>/dev/null && has_file && pwd) || printf '%s\n' "$it" >>missing
     done <chosen >roots
@@ -272,6 +280,11 @@ list_folders() {
     done <found 2>&1 | grep -aE '(denied|permitted)$' | sort - unplugged >denied
     grep -c . denied >closed || :
     cat links denied
+}
+
+drops_missing() {
+    cat missing
+    grep -avxFf missing chosen >kept && agrees 'Stop backing them up?' && cp kept chosen && mv kept folders && : >missing
 }
 
 # check [OPTION]: only restic's verdict counts as damage, and not a lost connection.
@@ -289,15 +302,23 @@ check() {
     return 1
 }
 
-# restic keeps using a pack with wrong bytes. Its name is its hash, which proves the damage. A copy stays here.
-# restic 0.17 saves the intact parts.
-set_damaged_packs_aside() {
+# is_corrupt FILE: its name is its hash, which proves the damage.
+is_corrupt() {
+    signed "$1" /dev/null -o pack && [ "$(sha256 <pack)" != "${1##*/}" ]
+}
+
+# restic keeps using a file with wrong bytes. A copy stays here. restic 0.17 saves the intact parts of a pack.
+set_damaged_files_aside() {
+    for id in $(restic --quiet list snapshots); do
+        is_corrupt "snapshots/$id" || continue
+        echo "Removing the damaged snapshot $id."
+        mv pack "damaged-$id" && signed "snapshots/$id" /dev/null -X DELETE
+    done
     restic check --read-data 2>&1 | grep -oE '(pack|want) [0-9a-f]{8}' | sed 's/.* /^/' >suspects
     [ -s suspects ] || return 0
     for id in $(restic --quiet list packs | grep -f suspects); do
         pack=data/$(printf %.2s "$id")/$id
-        signed "$pack" /dev/null -o pack || continue
-        if [ "$(sha256 <pack)" = "$id" ] || restic repair packs "$id" 2>/dev/null; then continue; fi
+        if ! is_corrupt "$pack" || restic repair packs "$id" 2>/dev/null; then continue; fi
         [ "${accepts_loss:-}" ] || agrees 'restic 0.17 or later saves more of a damaged backup. This one may lose earlier backups. Go on with it?' ||
             finish damaged 'The backup is DAMAGED. Install a newer restic, and repair it again.'
         accepts_loss=yes
@@ -333,9 +354,10 @@ summary() {
 back_up() {
     # Without this option, restic downloads every file that is only in the cloud.
     if restic backup --help | grep -q exclude-cloud-files; then set -- --exclude-cloud-files "$@"; fi
-    # A job's own folder, once restored, would bring back a key and a state that no longer hold.
-    restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude .cache \
-        --exclude .config/roundel/backups --exclude "$(pwd -P)" "$@" 2>errors |
+    # A chosen folder in a cache is kept. A job's own folder, once restored, would bring back an old key and state.
+    echo "$caches|.config/roundel/backups" | tr '|' '\n' >excluded
+    { sed 's,$,/,; s/^/!/' found | grep -aE "$in_cache" || :; pwd -P; } | LC_ALL=C sed 's/[][*\\$]/?/g' >>excluded
+    restic backup --json --quiet --host "$(cat computer)" --files-from-verbatim found --exclude-caches --exclude-file excluded "$@" 2>errors |
         grep '"snapshot_id"' >summary || :
     grep -ac '"during":"archival"' errors >locked || :
     sed 's/.*"item":\(".*"\)}$/Cannot read \1/' errors | sort -u | head -n 50
@@ -354,12 +376,17 @@ verify() {
     date +%s >verified_s
 }
 
-# Prints the newest snapshot's id and size, as the lines of a report.
-describe_latest() {
-    restic --no-lock ls --json latest 2>/dev/null | awk '
+# list SNAPSHOT [FOLDER]
+list() {
+    restic --no-lock ls --json --recursive "$@" 2>/dev/null || echo failed
+}
+
+# describe SNAPSHOT: prints its id, and its size without caches, as the lines of a report.
+describe() {
+    list "$1" | awk -v in_cache="$in_cache" '
         NR == 1 && match($0, /"id":"[0-9a-f]*/) { print "snapshot=" substr($0, RSTART + 6, RLENGTH - 6) }
-        /"type":"file"/ { files++; if (match($0, /"size":[0-9]*/)) bytes += substr($0, RSTART + 7, RLENGTH - 7) }
-        END { printf "files=%.0f\nbytes=%.0f\n", files, bytes }'
+        /"type":"file"/ && $0 !~ in_cache { files++; if (match($0, /"size":[0-9]*/)) bytes += substr($0, RSTART + 7, RLENGTH - 7) }
+        END { if ($0 != "failed") printf "files=%.0f\nbytes=%.0f\n", files, bytes }'
 }
 
 # Prints the folders of the report `earlier`, with this home folder in place of the earlier one.
@@ -379,9 +406,22 @@ earlier_folders() {
 # A job keeps the folders of the job before it. It compares its first backup with that job's last good one,
 # which may have no report.
 load_baseline() {
-    signed roundel-report.txt /dev/null -o earlier || describe_latest >earlier
+    signed roundel-report.txt /dev/null -o earlier || describe latest >earlier
     { grep -as . folders || :; earlier_folders; } | awk '!seen[$0]++' >folders.new && mv folders.new folders
     for name in good_s snapshot bytes files; do sed -n "s/^$name=//p" earlier >$name; done
+}
+
+# restic leaves out tagged caches and files in the cloud without an error.
+judge_chosen() {
+    while IFS= read -r it; do
+        case $(list "$(summary snapshot_id)" "$(absolute "$it")/" | grep -avE '"name":"(CACHEDIR.TAG|.DS_Store|desktop.ini)"' | grep -aEm 1 '"type":"file"|^failed') in
+        '') printf '%s\n' "$it" >>missing ;;
+        failed) finish failed 'The backup could not be checked.' ;;
+        esac
+    done <chosen
+    [ -s missing ] || return 0
+    echo 'NO FILE of these folders is in the backup:'
+    drops_missing || finish incomplete 'The backup LACKS A FOLDER. Delete the file CACHEDIR.TAG in it or above it, or download its files from the cloud. To give it up, choose Repair.'
 }
 
 # Ends the run if the new snapshot lacks more than the owner has accepted.
@@ -392,8 +432,12 @@ judge() {
             finish incomplete 'The backup is INCOMPLETE. Make the folders and files readable that Repair names. On macOS, give Full Disk Access to /bin/sh and /bin/bash.'
         cp denied denied.accepted && cp locked locked.accepted
     fi
+    judge_chosen
+    # The job before this one may have counted caches.
+    if [ -s snapshot ] && [ "$(number good_s)" -lt "$(number set_up_s)" ]; then
+        describe "$(cat snapshot)" | while IFS='=' read -r name value; do echo "$value" >"$name"; done
+    fi
     files=$(summary total_files_processed) bytes=$(summary total_bytes_processed)
-    [ "$files" != 0 ] || finish failed 'The backup holds NO FILES. Those that are only in the cloud are left out.'
     if [ $((files * 3)) -lt $(($(number files) * 2)) ] || [ $((bytes * 3)) -lt $(($(number bytes) * 2)) ]; then
         echo "The backup has SHRUNK from $(number files) files and $(number bytes) bytes to $files and $bytes."
         agrees 'Did you remove them on purpose?' || finish shrunk 'Files are MISSING. All earlier backups are kept. Unless you removed them on purpose, get them back with Open on the web page. Then choose Repair.'
@@ -538,17 +582,15 @@ if [ "$mode" = repair ] || [ "$(find started -mtime +2 2>/dev/null)" ]; then sch
 [ "$mode" != scheduled ] || (find_ring >/dev/null) || sleep "$patience_s"
 find_ring
 [ -e files ] || load_baseline
-[ -s folders ] || printf '%s\n' "$HOME" >folders
 list_folders
 if [ -s missing ]; then
-    echo 'These folders are missing, empty or unreadable:' && cat missing
-    { [ -s roots ] && agrees 'Stop backing them up?'; } || finish missing 'NO BACKUP was made, because a folder is missing. Bring it back. If it has moved, choose Add a folder on the web page, and then Repair.'
-    grep -avxFf missing chosen >folders.new && mv folders.new folders && cp folders chosen && : >missing
+    echo 'These folders are missing, empty or unreadable:'
+    drops_missing || finish missing 'NO BACKUP was made, because a folder is missing. Bring it back. If it has moved, choose Add a folder on the web page, and then Repair.'
 fi
 restic --quiet unlock || :
 if [ "$mode" = repair ] && is_damaged; then
     rebuild_index --read-all-packs
-    set_damaged_packs_aside
+    set_damaged_files_aside
     rebuild_index
     back_up --force
 else
@@ -566,8 +608,8 @@ verify || :
 [ ! -e damaged ] || finish damaged 'The backup is DAMAGED. Choose Repair on the web page.'
 [ -s summary ] || finish failed "NO BACKUP was made: $(grep -a . errors | tail -n 1 | grep -a . || echo 'restic did not finish. The next run continues.')"
 judge
-# Snapshots with other folders expire with the rest. The last ones of an earlier computer stay.
-restic --quiet forget --group-by host --keep-within 7d --keep-weekly 5 --keep-monthly 12 --prune || echo 'Old backups were not removed.'
+# Snapshots with other folders expire with the rest. Those of an earlier computer stay.
+restic --quiet forget --host "$(cat computer)" --group-by host --keep-within 7d --keep-weekly 5 --keep-monthly 12 --prune || echo 'Old backups were not removed.'
 if [ "$mode" != scheduled ] && [ -z "$(find started -mtime -3 2>/dev/null)" ]; then
     rm -f last
     finish unscheduled 'The backup was made, but NO DAILY BACKUP runs. On Linux without systemd, install and start cron. Then choose Repair on the web page.'

@@ -57,6 +57,12 @@ try {
         'exit $LASTEXITCODE')
     Set-ExecutionPolicy Bypass -Scope Process -Force
     OpenRepository "$dir/restic.new.ps1"
+    # The host name may change. A new computer must not prune an earlier one of the same name.
+    if (-not (Load computer)) {
+        $name = [Net.Dns]::GetHostName()
+        if (-not (Load run.ps1) -and "$(& "$dir/restic.new.ps1" --no-lock snapshots --json --host $name)" -notin '[]', 'null') { $name += Get-Date -Format '-yyyy-MM-dd-HHmmss' }
+        Save computer $name
+    }
     if ($folder) { Save folders (@(Load folders) + $chosen | Select-Object -Unique) }
     Save restic.ps1 (Load restic.new.ps1); Save run.ps1 $job
     Save login "user = ${access_key}:$secret_key", 'aws-sigv4 = aws:amz:roundel:s3'

@@ -59,6 +59,12 @@ END
 job >run.new
 chmod +x restic.new run.new
 open_repository
+# The host name may follow the network. A new computer must not prune an earlier one of the same name.
+if [ ! -s computer ]; then
+    name=$(uname -n)
+    [ -e run ] || ./restic.new --no-lock snapshots --json --host "$name" | grep -qxE '\[]|null' || name=$name-$(date +%F-%H%M%S)
+    echo "$name" >computer
+fi
 if [ -n "$folder" ]; then
     # An editor may have left the last line without its newline.
     { grep -as . folders || :; grep -qsxF "$chosen" folders || printf '%s\n' "$chosen"; } >folders.new
