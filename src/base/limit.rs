@@ -80,6 +80,8 @@ pub const HEADERS_MAX: usize = 64;
 pub const HEAD_BYTES_MAX: usize = 16 * 1_024;
 /// A client has this long to send its request head.
 pub const HEADER_TIME_MAX: Duration = Duration::from_secs(5);
+/// The body of a refused upload is discarded for this long. Over Wi-Fi, a gigabyte arrives in it.
+pub const DISCARD_TIME_MAX: Duration = Duration::from_secs(300);
 /// Time for which a connection waits for its next request. When there are many connections, those
 /// of unauthenticated clients are closed sooner.
 pub const IDLE_TIME_MAX: Duration = Duration::from_secs(75);

@@ -239,7 +239,12 @@ async fn serve_http(
             let answer = connections.service.refuse_with(431, HEAD_IS_LARGE);
             Box::pin(socket.refuse_head(&answer.body, time_max)).await;
         }
-        Ok(()) => socket.linger(time_max).await,
+        Ok(()) => {
+            tokio::select! {
+                () = socket.linger(connections.options.discard_time_max, time_max) => {}
+                () = stopped(&mut shutdown) => {}
+            }
+        }
         Err(error) => tracing::trace!(from = %info.from, %error, "connection closed early"),
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::timeout;
 
 use roundel_base::limit;
 
@@ -18,8 +18,8 @@ use crate::tls::Channel;
 
 /// Bytes that are read at once during an upload.
 pub(super) const UPLOAD_READ_BYTES_MAX: usize = 64 * 1_024;
-/// Bytes of an unwanted body that are discarded, so that its sender gets to read the response.
-pub(super) const DRAIN_BYTES_MAX: u64 = 1_024 * 1_024;
+/// Bytes of a refused body that are discarded at once: one record of TLS.
+const DISCARD_READ_BYTES_MAX: usize = 16 * 1_024;
 /// Bytes that are read at once otherwise. hyper doubles its buffer whenever a read fills it.
 const READ_BYTES_MAX: u64 = limit::HEAD_BYTES_MAX as u64 - 1;
 /// A response up to this size is copied into one buffer, because `send` costs less than `writev`.
@@ -28,8 +28,6 @@ const JOINED_BYTES_MAX: usize = 1_024;
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 /// The client of an open-ended response is probed after this much silence.
 const PROBE_INTERVAL: Duration = Duration::from_secs(25);
-/// Time for the response to reach a client that is still sending, before the connection is reset.
-const RESET_DELAY: Duration = Duration::from_millis(500);
 
 /// The socket settings that the current request needs.
 #[derive(Debug, Default)]
@@ -93,7 +91,7 @@ impl<'a> Socket<'a> {
             .await;
         let _ = self.channel.shutdown().await;
         self.mode.has_unread_body.store(true, Ordering::Relaxed);
-        self.linger(time_max).await;
+        self.linger(time_max, time_max).await;
     }
 
     /// Fails if hyper is writing its own 431, to which it cannot add a reason.
@@ -105,18 +103,20 @@ impl<'a> Socket<'a> {
         Ok(())
     }
 
-    /// Discards the rest of a refused body for up to `time_max`. Closing a socket with unread bytes
-    /// resets the connection, and the client would lose the response (RFC 9112 §9.6).
-    pub(super) async fn linger(&mut self, time_max: Duration) {
+    /// Discards the rest of a refused body for up to `time_max`, or until a pause of `pause_max`.
+    ///
+    /// Closing a socket with unread bytes resets the connection, and the client would lose the
+    /// response (RFC 9112 §9.6). The bytes are not limited, because clients such as OkHttp send a
+    /// whole file before they read the 401 that makes them log in.
+    pub(super) async fn linger(&mut self, time_max: Duration, pause_max: Duration) {
         if !self.mode.has_unread_body.load(Ordering::Relaxed) {
             return;
         }
-        let mut rest = (&mut self.channel).take(DRAIN_BYTES_MAX);
-        let (deadline, mut buffer) = (Instant::now() + time_max, vec![0; 4_096]);
-        while let Ok(Ok(1..)) = timeout_at(deadline, rest.read(&mut buffer)).await {}
-        if rest.limit() == 0 {
-            sleep(RESET_DELAY).await;
-        }
+        let mut buffer = vec![0; DISCARD_READ_BYTES_MAX];
+        let discard = async {
+            while let Ok(Ok(1..)) = timeout(pause_max, self.channel.read(&mut buffer)).await {}
+        };
+        let _ = timeout(time_max, discard).await;
     }
 
     /// Fails once the client of an open-ended response has disconnected. hyper does not read during

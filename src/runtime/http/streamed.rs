@@ -5,7 +5,7 @@
 //! | read completely | the connection stays open |
 //! | withheld by a client that expects `100 Continue` | the connection closes |
 //! | unread, with at most [`DRAIN_BYTES_MAX`] left | it is discarded; the connection stays open |
-//! | unread and longer, or broken | the connection closes |
+//! | unread and longer, or broken | it is discarded after the response; the connection closes |
 //!
 //! Source: RFC 9110 §10.1.1 (Expect).
 
@@ -28,9 +28,12 @@ use roundel_service::stream::{
 };
 
 use super::head::headers_of;
-use super::socket::{DRAIN_BYTES_MAX, Mode, UPLOAD_READ_BYTES_MAX};
+use super::socket::{Mode, UPLOAD_READ_BYTES_MAX};
 use crate::offload::Offload;
 use crate::reception::{Connections, Pace, Slot};
+
+/// Bytes of an unwanted body that are discarded before the response, to keep the connection open.
+const DRAIN_BYTES_MAX: u64 = 1_024 * 1_024;
 
 /// A request's body, with the state of its timeout.
 struct Inbound {

@@ -42,6 +42,8 @@ pub struct Options {
     pub header_time_max: Duration,
     /// Timeout until the end of each further request head.
     pub idle_time_max: Duration,
+    /// The longest time for which the body of a refused request is discarded.
+    pub discard_time_max: Duration,
     /// The minimum rate at which a client must send a body.
     pub body_bytes_per_second_min: u64,
     /// Maximum number of connections from one source.
@@ -73,6 +75,7 @@ impl Options {
             is_member: Arc::new(is_member),
             header_time_max: limit::HEADER_TIME_MAX,
             idle_time_max: limit::IDLE_TIME_MAX,
+            discard_time_max: limit::DISCARD_TIME_MAX,
             body_bytes_per_second_min: limit::BODY_BYTES_PER_SECOND_MIN,
             connections_per_source_max: limit::CONNECTIONS_PER_SOURCE_MAX,
             connections_max: limit::CONNECTIONS_MAX,

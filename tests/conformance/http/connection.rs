@@ -27,6 +27,30 @@ async fn header_timeout_closes_the_connection() {
     assert_eq!(served.rpc(ECHO).await.0, 200);
 }
 
+#[tokio::test]
+async fn refused_body_is_discarded_for_a_bounded_time() {
+    let (short, long) = (Duration::from_secs(1), DEADLINE * 9);
+    // One client sends without end, and the other pauses for too long.
+    for (time_max, pause) in [(short, Duration::from_millis(1)), (long, short * 3 / 2)] {
+        let mut setup = Setup::default();
+        (
+            setup.options.discard_time_max,
+            setup.options.header_time_max,
+        ) = (time_max, short);
+        let served = served_with(setup).await;
+        let mut stream = TcpStream::connect(served.at).await.unwrap();
+        let head = "PUT /a#b HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9000000000\r\n\r\n";
+        let start = Instant::now();
+        stream.write_all(head.as_bytes()).await.unwrap();
+        assert_eq!(status(&read_to_end(&mut stream).await), 400);
+        while stream.write_all(&[7; 16_384]).await.is_ok() {
+            assert!(start.elapsed() < DEADLINE, "the board still reads");
+            tokio::time::sleep(pause).await;
+        }
+        assert!(start.elapsed() >= short);
+    }
+}
+
 /// Without this hint, clients that pool connections send their next request on one that is about to
 /// be closed.
 #[tokio::test]

@@ -107,23 +107,21 @@ fn continue_is_sent_only_for_a_body_that_is_wanted() {
 }
 
 #[test]
-fn refused_body_is_drained_up_to_a_limit() {
+fn client_that_sends_a_whole_file_before_it_reads_gets_the_refusal() {
     with_board(|board| {
         let mut connection = Connection::remote(board, 9);
         for _ in 0..2 {
             let refused = connection.request("PUT /files/box/a", &[], &content(2 * BLOCK));
             assert_eq!((refused.status, refused.field("connection")), (401, ""));
         }
-        connection.send_head("PUT /files/box/a", &["Content-Length: 1000000000"]);
-        connection.send(&content(BLOCK));
-        let refused = connection.read();
-        assert_eq!(
-            (refused.status, refused.field("connection")),
-            (401, "close")
-        );
-        let piece = content(BLOCK);
-        let mut write = || std::io::Write::write_all(connection.0.get_mut(), &piece);
-        assert!((0..100).any(|_| write().is_err()), "it reads 50 MB");
+        let video = vec![7; 50_000_000];
+        for line in ["PUT /files/box/a", "PUT /dav/box/a"] {
+            let refused = Connection::remote(board, 9).request(line, &[], &video);
+            assert_eq!(
+                (refused.status, refused.field("connection")),
+                (401, "close")
+            );
+        }
     });
 }
 
