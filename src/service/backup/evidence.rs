@@ -4,10 +4,12 @@ use roundel_base::object::{BucketName, Content, Object, ObjectName};
 use roundel_proto::object::{ListRequest, ObjectError};
 
 use super::{Backups, JobReport};
-use crate::file::JOB_REPORT;
+use crate::file::{JOB_REPORT, is_content};
 
 /// The length of the names of restic's files: a SHA-256 in hex.
 const HASH_CHARS: usize = 64;
+/// The names that are listed at once in search of a file. The first one usually suffices.
+const PAGE_NAMES_MAX: usize = 8;
 
 /// What a bucket shows of a backup.
 pub(super) struct Evidence {
@@ -18,10 +20,12 @@ pub(super) struct Evidence {
     pub(super) is_config_newer: bool,
     /// It has a snapshot of restic, or else any file of another program.
     pub(super) is_filled: bool,
+    /// The bucket no longer exists.
+    pub(super) is_removed: bool,
 }
 
 impl Backups<'_> {
-    /// Returns `None` unless the bucket exists and is a backup.
+    /// Returns `None` unless the bucket is a backup, or was one and has not been retired.
     pub(super) async fn read(&self, bucket: &BucketName) -> Result<Option<Evidence>, ObjectError> {
         let (report, config) = (
             self.file(bucket, JOB_REPORT).await?,
@@ -37,23 +41,40 @@ impl Backups<'_> {
         let repository = config.filter(|_| is_restic).map(|it| it.etag());
         let is_other = report.is_none() && repository.is_none();
         if is_other {
-            // An emptied backup must not vanish from the list, unless it is retired.
-            let had_job = self.record(bucket).is_some_and(|it| it.has_job);
-            let is_awaited = had_job && !self.decision(bucket).is_retired;
-            if !is_awaited && self.service.notifier().expected_s(bucket).is_none() {
-                return Ok(None);
-            }
-            match self.objects().bucket(bucket).await {
-                Err(ObjectError::NoSuchBucket) => return Ok(None),
-                found => found?,
-            };
+            return self.read_other(bucket).await;
         }
-        let folder = if is_other { "" } else { "snapshots/" };
         Ok(Some(Evidence {
-            is_filled: self.first_below(bucket, folder).await?.is_some(),
+            is_filled: self.first_below(bucket, "snapshots/").await?.is_some(),
+            is_removed: false,
             report,
             repository,
             is_config_newer,
+        }))
+    }
+
+    /// Reads a bucket that has neither a report nor a repository.
+    async fn read_other(&self, bucket: &BucketName) -> Result<Option<Evidence>, ObjectError> {
+        let (record, is_retired) = (self.record(bucket), self.decision(bucket).is_retired);
+        let is_watched = self.service.notifier().expected_s(bucket).is_some();
+        if !(is_watched || is_retired || record.as_ref().is_some_and(|it| it.is_restic())) {
+            return Ok(None);
+        }
+        let is_removed = match self.objects().bucket(bucket).await {
+            Err(ObjectError::NoSuchBucket) => true,
+            found => found.map(|_| false)?,
+        };
+        let is_filled = !is_removed && self.first_below(bucket, "").await?.is_some();
+        // A retired backup is listed for as long as it has files.
+        let has_ended = match is_removed {
+            true => is_retired || record.is_none(),
+            false => is_retired && !is_watched && !is_filled,
+        };
+        Ok((!has_ended).then_some(Evidence {
+            report: None,
+            repository: None,
+            is_config_newer: false,
+            is_filled,
+            is_removed,
         }))
     }
 
@@ -70,11 +91,14 @@ impl Backups<'_> {
     ) -> Result<Option<String>, ObjectError> {
         let mut request = ListRequest {
             prefix: folder.to_owned(),
-            ..ListRequest::first(1)
+            ..ListRequest::first(PAGE_NAMES_MAX)
         };
         loop {
             let page = self.objects().list(bucket, &request).await?;
-            match (page.entries.first(), page.next) {
+            match (
+                page.entries.iter().find(|it| is_content(&it.key)),
+                page.next,
+            ) {
                 (Some(entry), _) => return Ok(entry.key.strip_prefix(folder).map(Into::into)),
                 (None, None) => return Ok(None),
                 (None, next) => request.after = next,

@@ -1,5 +1,6 @@
 //! The list of backups. The page, `status` and the recovery sheet show it, and decide nothing.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -50,7 +51,7 @@ enum State {
     Refused,
     Failed,
     Overdue,
-    /// No backup has arrived yet.
+    /// No backup has arrived yet, or none since it was set up again.
     Waiting,
     /// Backups have arrived, and nothing reports on them.
     Unverified,
@@ -100,8 +101,10 @@ impl Backups<'_> {
         self.is_degraded = true;
         let buckets = self.objects().buckets().await?;
         lock(&self.state.totals).retain(|name, _| buckets.iter().any(|it| it.0 == *name));
+        let recorded = self.service.settings().list::<Record>().into_iter();
+        let recorded = recorded.filter_map(|it| BucketName::new(&it.bucket).ok());
         let mut rows = Vec::new();
-        for (bucket, _) in buckets {
+        for bucket in BTreeSet::from_iter(buckets.into_iter().map(|it| it.0).chain(recorded)) {
             if let Some(evidence) = self.read(&bucket).await? {
                 rows.push(self.row(&bucket, evidence).await?);
             }
@@ -150,7 +153,7 @@ impl Backups<'_> {
             _ if own_keys.iter().any(is_refused) => State::Refused,
             _ if fault.is_some() => State::Failed,
             _ if notifier.is_overdue(bucket) => State::Overdue,
-            _ if !evidence.is_filled => State::Waiting,
+            _ if !evidence.is_filled || self.set_up_ms(&record).is_some() => State::Waiting,
             Kind::Restic => State::Unverified,
             Kind::Job if evidence.report.is_none() => State::Unverified,
             Kind::Job | Kind::Files => State::Good,
@@ -160,7 +163,7 @@ impl Backups<'_> {
         let sheet_outdated = is_active && !lacks_sheet && decision.is_sheet_outdated(&off_site);
         Ok(Row {
             bucket: bucket.to_string(),
-            label: label(state, kind, fault.as_ref(), site.as_deref()),
+            label: label(state, kind, fault.as_ref(), site.as_deref(), good_ms),
             computer: evidence.report.as_ref().and_then(|it| it.computer.clone()),
             every_s: notifier.expected_s(bucket),
             needs_sheet: (is_active && lacks_sheet) || sheet_outdated,
@@ -226,7 +229,13 @@ impl Backups<'_> {
     }
 }
 
-fn label(state: State, kind: Kind, fault: Option<&JobFault>, site: Option<&str>) -> String {
+fn label(
+    state: State,
+    kind: Kind,
+    fault: Option<&JobFault>,
+    site: Option<&str>,
+    good_ms: Option<u64>,
+) -> String {
     let words = match (state, fault) {
         (State::Copy, _) => return format!("Kept for {}", site.unwrap_or_default()),
         (State::Retired, _) => "Retired",
@@ -240,9 +249,13 @@ fn label(state: State, kind: Kind, fault: Option<&JobFault>, site: Option<&str>)
         ) => "Incomplete",
         (State::Failed, Some(JobFault::Shrunk)) => "Much smaller than before",
         (State::Failed, Some(JobFault::Damaged)) => "Damaged",
+        (State::Failed, Some(JobFault::BucketRemoved)) => "Its bucket was removed",
         (State::Failed, Some(JobFault::Unscheduled)) => "Does not run daily",
         (State::Failed, _) => "The last attempt failed",
         (State::Overdue, _) => "Overdue",
+        (State::Waiting, _) if kind == Kind::Files && good_ms.is_some() => {
+            "Waiting for the next upload"
+        }
         (State::Waiting, _) => "Waiting for the first backup",
         (State::Unverified, _) => "Not verified",
         (State::Good, _) if kind == Kind::Files => "Files arrive",

@@ -35,7 +35,24 @@ impl Backups<'_> {
             .chain(self.service.notifier().end_of_expectation(&bucket))
             .chain(settings.change(name, &decision));
         self.service.define(changes.collect(), context).await?;
+        self.read_again(&bucket);
         encode_result(&json!({"bucket": name, "removed_keys": keys}))
+    }
+
+    /// Resumes a retired backup of plain files, which the owner has just asked to watch again. One
+    /// of restic resumes with its next run.
+    pub(crate) async fn resume(
+        self,
+        bucket: &BucketName,
+        context: &CallContext,
+    ) -> Result<(), Failure> {
+        let mut decision = self.decision(bucket);
+        let is_restic = self.record(bucket).is_some_and(|it| it.is_restic());
+        if std::mem::take(&mut decision.is_retired) && !is_restic {
+            let settings = self.service.settings();
+            settings.set(bucket.as_str(), &decision, context).await?;
+        }
+        Ok(())
     }
 
     /// Implements `confirm_sheet`.

@@ -2,7 +2,8 @@
 //!
 //! A bucket is a backup if a job has reported in it, if it is a restic repository, or if it expects
 //! writes. Its files are the evidence. A health report must not read them, so the ring keeps a
-//! small record of each backup among its settings, where every board has it at once.
+//! small record of each backup among its settings, where every board has it at once. The record
+//! outlasts the files and the bucket, until the owner retires the backup.
 //!
 //! | Module | Purpose |
 //! |---|---|

@@ -11,8 +11,8 @@ use roundel_base::access::{Access, Scope};
 use roundel_base::object::BucketName;
 use roundel_base::sync::lock;
 
-use super::Backups;
 use super::evidence::Evidence;
+use super::{Backups, JobReport};
 use crate::front::site::{OffSite, OffSiteState};
 use crate::health::Report;
 use crate::program::StoredS3Key;
@@ -33,6 +33,12 @@ pub(super) struct Record {
     pub(super) keys: BTreeSet<String>,
     /// A job has reported in the bucket.
     pub(super) has_job: bool,
+    /// The bucket has held a restic repository that no job reports on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_plain_restic: bool,
+    /// Without a job: the time at which the newest key that has written to it was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) key_ms: Option<u64>,
     pub(super) fault: Option<JobFault>,
     /// As in [`Evidence`] at the last report of a job, which has generated its password.
     pub(super) repository: Option<String>,
@@ -58,6 +64,11 @@ impl Setting for Decision {
 }
 
 impl Record {
+    /// Returns whether restic writes this backup, with or without a job.
+    pub(super) fn is_restic(&self) -> bool {
+        self.has_job || self.has_plain_restic
+    }
+
     pub(super) fn lacks_sheet(&self, decision: &Decision) -> bool {
         self.repository.is_some() && self.repository != decision.sheet
     }
@@ -79,7 +90,7 @@ pub(super) fn is_own(key: &StoredS3Key, bucket: &BucketName) -> bool {
     key.scope == Scope::Write && key.bucket.as_deref() == Some(bucket.as_str())
 }
 
-/// Returns whether the page has made a key for the bucket's job: `NAME` or `NAME-2`.
+/// Returns whether the page has made a key for the bucket's job or phone: `NAME` or `NAME-2`.
 pub(super) fn is_for_job(key: &StoredS3Key, bucket: &BucketName) -> bool {
     let name = String::from_iter(bucket.as_str().chars().take(KEY_NAME_CHARS_MAX));
     let rest = (key.name.as_deref()).and_then(|it| it.strip_prefix(&name.replace('.', "-")));
@@ -124,17 +135,48 @@ impl Backups<'_> {
         let was_good = report.map_or(has_job, |it| it.good_ms.is_some());
         let is_emptied = was_good && !(evidence.is_filled && evidence.repository.is_some());
         let is_overwritten = repository.is_some() && repository != evidence.repository;
-        let fault = report.and_then(|it| it.fault.clone());
+        let fault = match evidence.is_removed {
+            true => Some(JobFault::BucketRemoved),
+            false => report.and_then(|it| it.fault.clone()),
+        };
+        let keys = match report {
+            Some(report) => self.job_keys(bucket, report, old.as_ref()),
+            None => self.writers(bucket, old_keys()),
+        };
+        let mut stored = self.service.settings().list::<StoredS3Key>();
+        stored.retain(|it| keys.contains(&it.access_key));
+        let times_ms = stored.iter().map(|it| it.time_ms);
+        let key_ms = times_ms.chain(old.as_ref().and_then(|it| it.key_ms)).max();
+        let is_restic = evidence.repository.is_some() || old.is_some_and(|it| it.is_restic());
         Record {
             bucket: bucket.to_string(),
-            keys: match report {
-                Some(report) => report.access_key.iter().cloned().collect(),
-                None => self.writers(bucket, old_keys()),
-            },
+            keys,
             has_job,
+            has_plain_restic: is_restic && !has_job,
+            key_ms: key_ms.filter(|_| !has_job),
             fault: fault.or((is_emptied || is_overwritten).then_some(JobFault::Damaged)),
             repository,
         }
+    }
+
+    /// Returns the key in a job's report, unless that is revoked and the job is known to have a
+    /// valid one. An undo has then brought back an earlier report.
+    fn job_keys(
+        &self,
+        bucket: &BucketName,
+        report: &JobReport,
+        old: Option<&Record>,
+    ) -> BTreeSet<String> {
+        let reported = BTreeSet::from_iter(report.access_key.clone());
+        let is_revoked = reported.iter().any(|it| self.service.s3_key(it).is_none());
+        let mut known = old
+            .filter(|it| it.has_job && is_revoked)
+            .map(|it| it.keys.clone())
+            .unwrap_or_default();
+        known.retain(|key| {
+            (self.service.s3_key(key)).is_some_and(|it| it.bucket.as_ref() == Some(bucket))
+        });
+        if known.is_empty() { reported } else { known }
     }
 
     /// Adds the keys that this board has seen at work in a bucket. Revoked keys stay only while
@@ -152,10 +194,37 @@ impl Backups<'_> {
         all.into_iter().take(KEYS_MAX).collect()
     }
 
-    /// Returns whether the ring is known to have none of the backup's keys.
+    /// Returns the time at which the page has set up a backup without a job, if it has no working
+    /// key and the new one has not written yet. Only a watched backup waits like this, because it
+    /// becomes overdue if the new key is never used.
+    pub(super) fn set_up_ms(&self, record: &Record) -> Option<u64> {
+        let bucket = BucketName::new(&record.bucket).ok()?;
+        self.service.notifier().expected_s(&bucket)?;
+        if record.has_job
+            || record
+                .keys
+                .iter()
+                .any(|it| self.service.s3_key(it).is_some())
+        {
+            return None;
+        }
+        let keys = self.service.settings().list::<StoredS3Key>().into_iter();
+        let times_ms = keys
+            .filter(|it| is_for_job(it, &bucket))
+            .map(|it| it.time_ms);
+        times_ms.max().filter(|it| Some(*it) > record.key_ms)
+    }
+
+    /// Returns the time since which a backup waits for the first upload with its new key.
+    pub(crate) fn waiting_since_ms(&self, bucket: &BucketName) -> Option<u64> {
+        self.set_up_ms(&self.record(bucket)?)
+    }
+
+    /// Returns whether the ring is known to have none of the backup's keys, nor a new one for it.
     pub(super) fn lacks_key(&self, record: &Record) -> bool {
         let is_unknown = |key: &String| self.service.s3_key(key).is_none();
-        self.knows_keys() && !record.keys.is_empty() && record.keys.iter().all(is_unknown)
+        let has_none = !record.keys.is_empty() && record.keys.iter().all(is_unknown);
+        self.knows_keys() && has_none && self.set_up_ms(record).is_none()
     }
 
     /// Returns whether a bucket is only a copy of a backup that is made elsewhere: in another ring,

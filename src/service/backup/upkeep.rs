@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use roundel_base::call::Overview;
+use roundel_base::health::JobFault;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::object::{BucketName, ObjectName};
@@ -99,7 +100,11 @@ pub async fn run(service: Service) {
 impl Backups<'_> {
     /// Has a bucket read after a change that may make it a backup, or alter its record.
     pub(crate) fn note_change(&self, name: &ObjectName) {
-        if [JOB_REPORT, "config"].contains(&name.key()) || name.key().starts_with("snapshots/") {
+        let is_back = |it: Record| it.fault == Some(JobFault::BucketRemoved);
+        if [JOB_REPORT, "config"].contains(&name.key())
+            || name.key().starts_with("snapshots/")
+            || self.record(name.bucket()).is_some_and(is_back)
+        {
             self.read_again(name.bucket());
         }
     }

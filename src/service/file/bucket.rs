@@ -124,6 +124,9 @@ impl Service {
                     .await?
             }
         };
+        if created && self.backups().has_record(bucket.as_str()) {
+            self.backups().read_again(bucket);
+        }
         if let Some(is_public) = change {
             self.mark_bucket(bucket, is_public, context).await?;
         }

@@ -11,7 +11,7 @@
 //! | `upload` | stores content as it arrives |
 //! | `checksum` | computes checksums, on another thread for large content |
 //! | `download` | answers GET and HEAD |
-//! | `archive`, `zip` | a folder as a ZIP archive; the records of that format |
+//! | `archive`, `zip` | a folder as a ZIP archive; the writer of that format |
 //! | `history` | the trash and versions: their methods, warnings and upkeep |
 //! | `path` | the stored spelling of a path, and whether it is a file or a folder |
 //! | `total` | the size and age of a folder |
@@ -64,7 +64,7 @@ pub use history::{exact_time, run as keep_histories};
 pub use slot::Transfer;
 pub use survivor::Fallback;
 pub use total::JOB_REPORT;
-pub(crate) use total::Total;
+pub(crate) use total::{SKEW_MS_MAX, Total, is_content};
 pub(crate) use upload::stored_headers;
 pub use upload::{UploadPlan, Uploaded, has_condition, write_condition};
 

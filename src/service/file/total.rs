@@ -9,11 +9,12 @@ use roundel_proto::object::{ListRequest, ObjectError, Objects, Ring};
 /// The key under which a computer's backup job reports its result, good or not.
 pub const JOB_REPORT: &str = "roundel-report.txt";
 /// A file that is dated later than this after now was written under a wrong clock.
-const SKEW_MS_MAX: u64 = 3_600_000;
+pub(crate) const SKEW_MS_MAX: u64 = 3_600_000;
 
 /// The sums of the pages that were listed so far.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Total {
+    /// Folders do not count.
     pub(crate) files: u64,
     pub(crate) bytes: u64,
     /// The time at which the newest file was stored. Parts of backups do not count.
@@ -39,11 +40,12 @@ impl Total {
         let entry = |key: &str, object: Object| {
             let is_final = is_sign_of_backup(key) && !key.ends_with(".partial");
             let counts = is_final && object.time_ms <= now_ms.saturating_add(SKEW_MS_MAX);
-            (object.size(), counts.then_some(object.time_ms))
+            let is_file = !key.ends_with('/') || object.size() > 0;
+            (is_file, object.size(), counts.then_some(object.time_ms))
         };
         let page = objects.list_with(bucket, &request, entry).await?;
-        for (size, time_ms) in page.entries {
-            self.files += 1;
+        for (is_file, size, time_ms) in page.entries {
+            self.files += u64::from(is_file);
             self.bytes = self.bytes.saturating_add(size);
             self.written_ms = self.written_ms.max(time_ms);
         }
@@ -52,18 +54,22 @@ impl Total {
     }
 }
 
+/// Returns whether a key is neither a folder nor a file that a file manager leaves in one.
+pub(crate) fn is_content(key: &str) -> bool {
+    let name = key.rsplit('/').next().unwrap_or_default();
+    !(name.starts_with("._") || matches!(name, "" | ".DS_Store" | "Thumbs.db" | "desktop.ini"))
+}
+
 /// Returns whether the upload of this file shows that a backup has arrived. The files that a backup
-/// program writes before its last one do not, nor do those of a file manager.
+/// program writes before its last one do not.
 pub(super) fn is_sign_of_backup(key: &str) -> bool {
     let mut parts = key.rsplit('/');
     let [name, folder, parent] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let is_hash = |text: &str| text.len() >= 32 && text.bytes().all(|it| it.is_ascii_hexdigit());
-    let is_content = matches!(folder, "index" | "keys") || matches!(parent, "data" | "chunks");
-    let restic = folder == "locks" || name == "config" || (is_content && is_hash(name));
+    let is_part = matches!(folder, "index" | "keys") || matches!(parent, "data" | "chunks");
+    let restic = folder == "locks" || name == "config" || (is_part && is_hash(name));
     let duplicati = name.contains(".dblock.") || name.contains(".dindex.");
-    let file_manager =
-        name.starts_with("._") || matches!(name, ".DS_Store" | "Thumbs.db" | "desktop.ini");
-    !(restic || duplicati || file_manager || key == JOB_REPORT)
+    is_content(key) && !(restic || duplicati || key == JOB_REPORT)
 }
 
 #[cfg(test)]
@@ -81,6 +87,7 @@ mod tests {
             "chunks/0a/#",
             "b.dblock.zip",
             "trip/.DS_Store",
+            "trip/",
         ];
         assert!(!parts.into_iter().any(is));
         let ends = [

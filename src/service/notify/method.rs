@@ -183,18 +183,19 @@ impl<'a> Notifier<'a> {
                 .await?;
         } else {
             self.service.objects().check_bucket(&bucket).await?;
-            let (bucket, time_ms) = (name.to_owned(), self.service.write_time_ms().await);
+            let time_ms = self.service.write_time_ms().await;
             settings
                 .set(
                     name,
                     &Expectation {
-                        bucket,
+                        bucket: name.to_owned(),
                         every_s,
                         time_ms,
                     },
                     context,
                 )
                 .await?;
+            self.service.backups().resume(&bucket, context).await?;
         }
         Ok(json!({"bucket": name}))
     }

@@ -14,7 +14,7 @@ use roundel_proto::object::ObjectError;
 
 use super::Notifier;
 use super::definition::Expectation;
-use crate::file::{JOB_REPORT, Total};
+use crate::file::{JOB_REPORT, SKEW_MS_MAX, Total};
 use crate::setting::{Change, Setting};
 
 const LIST_PERIOD: Duration = Duration::from_secs(86_400);
@@ -110,7 +110,11 @@ impl Notifier<'_> {
                 .unwrap_or(expectation.time_ms.max(found.ok()?.time_ms)),
         };
         let written_ms = good_ms.map_or(written_ms, |it| it.min(written_ms));
-        let age = Duration::from_millis(now_ms.saturating_sub(written_ms));
+        // A phone that was set up again has the whole time for its next upload.
+        let set_up_ms = self.service.backups().waiting_since_ms(&bucket);
+        let set_up_ms = set_up_ms.filter(|it| *it <= now_ms.saturating_add(SKEW_MS_MAX));
+        let age =
+            Duration::from_millis(now_ms.saturating_sub(written_ms.max(set_up_ms.unwrap_or(0))));
         let left = Duration::from_secs(expectation.every_s).checked_sub(age);
         let mut ledger = self.ledger();
         let before = match left {

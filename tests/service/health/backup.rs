@@ -55,7 +55,7 @@ pub(super) async fn revoke(key: &str) {
     insist(0, "remove_s3_key", json!([key])).await;
 }
 
-async fn row() -> Value {
+pub(super) async fn row() -> Value {
     insist(0, "get_backups", json!({})).await["backups"]
         .get(0)
         .cloned()
@@ -71,7 +71,7 @@ async fn keys() -> Vec<String> {
 }
 
 /// Asserts the state in the list, and the codes of the backup's problems on every board.
-async fn assert_state(state: &str, codes: &[&str]) {
+pub(super) async fn assert_state(state: &str, codes: &[&str]) {
     sleep(SECOND * 10).await;
     for board in boards(0) {
         let health = read(board).await;
@@ -274,19 +274,79 @@ fn key_that_is_revoked_before_the_first_record_stops_its_backup() {
     });
 }
 
+/// Removes every file of the bucket.
+pub(super) async fn empty() {
+    let all = json!({"bucket": PRIVATE, "delimiter": ""});
+    let listed = insist(0, "list_objects", all).await;
+    for file in listed["objects"].as_array().unwrap() {
+        insist(0, "remove_object", json!([PRIVATE, file["key"]])).await;
+    }
+}
+
+#[test]
+fn backup_whose_bucket_is_removed_stays_a_problem_until_it_is_retired() {
+    for has_job in [true, false] {
+        in_ring(2, async move || {
+            match has_job {
+                true => drop(set_up().await),
+                false => write_repository().await,
+            }
+            let state = if has_job { "good" } else { "unverified" };
+            for is_undone in [true, false] {
+                assert_state(state, &[]).await;
+                empty().await;
+                sleep(SECOND * 10).await;
+                insist(0, "remove_bucket", json!([PRIVATE])).await;
+                assert_state("failed", &["backup_failed"]).await;
+                assert_eq!(row().await["label"], "Its bucket was removed");
+                if is_undone {
+                    insist(0, "undo_objects", json!({"bucket": PRIVATE})).await;
+                }
+            }
+            FIRST.restart().await;
+            sleep(SECOND * 90).await;
+            assert_state("failed", &["backup_failed"]).await;
+            insist(0, "retire_backup", json!([PRIVATE])).await;
+            sleep(SECOND * 10).await;
+            assert_eq!(row().await, json!(null));
+            assert!(!read(FIRST).await.to_string().contains("backup_"));
+        });
+    }
+}
+
+#[test]
+fn undo_that_brings_back_an_old_report_does_not_stop_the_backup() {
+    in_ring(2, async || {
+        let old = set_up().await;
+        let time_ms = FIRST.with_ring(|it| it.clock_of(0).wall.0);
+        let new = make_key("private-2").await;
+        run_job(&new, "good").await;
+        assert_state("good", &[]).await;
+        assert_eq!(keys().await, ["private-2"]);
+        insist(
+            0,
+            "undo_objects",
+            json!({"bucket": PRIVATE, "as_of": time_ms}),
+        )
+        .await;
+        let file = json!({"bucket": PRIVATE, "key": "roundel-report.txt", "encoding": "text"});
+        assert!(
+            insist(0, "get_object", file)
+                .await
+                .to_string()
+                .contains(&old)
+        );
+        assert_state("good", &[]).await;
+        revoke(&new).await;
+        assert_state("stopped", &["backup_stopped"]).await;
+    });
+}
+
 #[test]
 fn emptied_backup_stays_a_problem_until_it_is_retired() {
     in_ring(1, async || {
         set_up().await;
-        let listed = insist(
-            0,
-            "list_objects",
-            json!({"bucket": PRIVATE, "delimiter": ""}),
-        )
-        .await;
-        for file in listed["objects"].as_array().unwrap() {
-            insist(0, "remove_object", json!([PRIVATE, file["key"]])).await;
-        }
+        empty().await;
         assert_state("failed", &["backup_failed"]).await;
         insist(0, "retire_backup", json!([PRIVATE])).await;
         sleep(SECOND * 10).await;

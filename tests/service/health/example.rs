@@ -253,7 +253,7 @@ fn home() -> Vec<Problem> {
         overdue(), failed(JobFault::FolderMissing { path: "/home/anna/Dr. Müller".into() }),
         failed(JobFault::FilesUnreadable { count: 2 }), failed(JobFault::Shrunk),
         failed(JobFault::Unscheduled), failed(JobFault::Damaged), failed(JobFault::Failed),
-        Backup::RepositoryBroken,
+        failed(JobFault::BucketRemoved), Backup::RepositoryBroken,
         change(),
     ];
     [all(network), all(backups)].concat()

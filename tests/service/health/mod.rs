@@ -8,6 +8,7 @@ mod credential;
 mod example;
 mod exposure;
 mod outsider;
+mod phone;
 mod table;
 
 use std::cell::RefCell;

@@ -95,7 +95,7 @@ pub(super) const ROWS: &[Row] = &[
     row!(backup_overdue, needs_you, ["No backup has finished", "Resolved"],
         break_backup().await, upload("snapshots/#", 9).await.unwrap()),
     row!(backup_overdue, needs_you, ["bucket private", "Resolved"],
-        watch().await, call("remove_bucket", json!([PRIVATE])).await),
+        watch().await, call("retire_backup", json!([PRIVATE])).await),
     row!(backup_failed, needs_you, ["backup of private is damaged", "Resolved"],
         report_job("damaged").await, report_job("good").await),
     row!(backup_stopped, needs_you, ["backup of private has stopped", "Resolved"],

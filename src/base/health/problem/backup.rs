@@ -36,7 +36,7 @@ pub enum Backup {
     BucketChanged(Change),
 }
 
-/// What a computer's job has reported of a run that made no good backup.
+/// Why a backup is not good: what a computer's job has reported, or what the ring has found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum JobFault {
@@ -56,6 +56,7 @@ pub enum JobFault {
     Shrunk,
     Unscheduled,
     Damaged,
+    BucketRemoved,
     /// Also stands for a fault that only a later release knows.
     #[serde(other)]
     Failed,
@@ -169,6 +170,11 @@ impl Backup {
                             cause,
                             format!("If it has, restore them. Otherwise: {REPAIR}"),
                         ),
+                        JobFault::BucketRemoved => Wording::new(
+                            headline,
+                            "Choose Repair under Backups on the web page, or retire it there.",
+                            cause,
+                        ),
                         _ => Wording::new(headline, REPAIR, cause),
                     },
                 )
@@ -234,6 +240,10 @@ impl JobFault {
             JobFault::Damaged => (
                 "is damaged",
                 "It cannot be fully restored until you repair it.".into(),
+            ),
+            JobFault::BucketRemoved => (
+                "was removed",
+                "Its bucket no longer exists, and the backup has not been retired.".into(),
             ),
             JobFault::Failed => ("has failed", "Newer files are not backed up.".into()),
         }
