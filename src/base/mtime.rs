@@ -1,10 +1,34 @@
 //! A file's own date, as rclone and s3fs store it: decimal seconds since 1970.
 
+use crate::time::WallTime;
+
 /// The header field with that date.
 pub const FIELD: &str = "x-amz-meta-mtime";
 const NANOS: i128 = 1_000_000_000;
 /// The distance from 1970 to the year 9999, which every date format can show.
 const SECONDS_MAX: u64 = 253_370_764_800;
+
+/// The beginning of 1601, before which Windows has no dates, in milliseconds since 1970.
+pub const EARLIEST_MS: i64 = -11_644_473_600_000;
+/// After this many years and milliseconds the calendar repeats, with its weekdays.
+const CYCLE: (u32, i64) = (400, 146_097 * 86_400_000);
+
+/// Returns a date in UTC, as `1965-03-04 05:06:07`.
+pub fn show(time_ms: i64) -> String {
+    show_with(time_ms, 0, |time| time.to_string())
+}
+
+/// Formats any date with a function that knows none before 1970, and has the year at `year_at`.
+pub fn show_with(time_ms: i64, year_at: usize, format: impl Fn(WallTime) -> String) -> String {
+    if let Ok(time_ms) = u64::try_from(time_ms) {
+        return format(WallTime(time_ms));
+    }
+    let mut text = format(WallTime((time_ms.max(EARLIEST_MS) + CYCLE.1) as u64));
+    let place = year_at..year_at + 4;
+    let year: u32 = text[place.clone()].parse().expect("the year is there");
+    text.replace_range(place, &(year - CYCLE.0).to_string());
+    text
+}
 
 /// Returns the field's value for a number of nanoseconds since 1970.
 pub fn format(nanos: i128) -> String {
@@ -25,6 +49,14 @@ pub fn parse(text: &str) -> Option<i128> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dates_before_1970_are_shown() {
+        assert_eq!(show(0), "1970-01-01 00:00:00");
+        assert_eq!(show(-1), "1969-12-31 23:59:59");
+        assert_eq!(show(-2_203_891_200_000), "1900-03-01 00:00:00");
+        assert_eq!(show(i64::MIN), "1601-01-01 00:00:00");
+    }
 
     #[test]
     fn dates_round_trip_and_other_text_is_none() {

@@ -5,6 +5,8 @@
 use std::ops::Range;
 use std::time::{Duration, UNIX_EPOCH};
 
+use roundel_base::mtime;
+
 /// The last second that an HTTP date can name, at the end of the year 9999.
 const DATE_SECONDS_MAX: u64 = 253_402_300_799;
 
@@ -104,9 +106,12 @@ pub fn strong_tags(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Formats milliseconds since 1970 as an HTTP date.
-pub fn format_date(time_ms: u64) -> String {
-    let seconds = (time_ms / 1_000).min(DATE_SECONDS_MAX);
-    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds))
+pub fn format_date(time_ms: impl TryInto<i64>) -> String {
+    let time_ms = time_ms.try_into().unwrap_or(i64::MAX);
+    mtime::show_with(time_ms, "Thu, 01 Jan ".len(), |time| {
+        let seconds = (time.0 / 1_000).min(DATE_SECONDS_MAX);
+        httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds))
+    })
 }
 
 /// Parses an HTTP date into seconds since 1970.

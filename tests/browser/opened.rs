@@ -107,6 +107,9 @@ fn download_each_version(browser: &Browser, root: &Path) {
     browser.click("#notice-close");
     press(browser, "Show the folder of Résumé.txt");
     browser.wait_for_text("#opened-rows", "tax.txt");
+    browser.click("#opened-system option[value=windows]");
+    let link = browser.run("return document.getElementById('opened-zip').href");
+    assert!(link.to_string().contains("system=windows"), "{link}");
     browser.click("#opened-zip");
     fs::write(
         root.join("got.zip"),

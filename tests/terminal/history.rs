@@ -117,6 +117,8 @@ fn terminal_shows_the_date_of_a_file_and_a_pipe_that_of_its_upload() {
         roundel mv ring:box/photo ring:box/moved
         typed '' 'ls ring:box' | grep '2019-05-06 07:08:09 UTC .* moved'
         roundel ls ring:box/moved | grep -v ^2019
+        touch -d '1965-03-04 05:06:07 UTC' scan; roundel cp scan ring:box/
+        typed '' 'ls ring:box' | grep '1965-03-04 05:06:07 UTC .* scan'
         first=$(roundel call put_object '["box", "a", ""]' | jq .time_ms)
         roundel mv ring:box/a ring:box/b
         roundel call list_objects '["box", "b"]' | jq -e ".objects[0].modified_ms == $first""#,

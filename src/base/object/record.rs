@@ -165,11 +165,11 @@ impl Object {
 
     /// Returns the date that people see, in milliseconds since 1970: the file's own if a client has
     /// set one, or else that of its upload.
-    pub fn modified_ms(&self) -> u64 {
+    pub fn modified_ms(&self) -> i64 {
         let nanos = self
             .header(crate::mtime::FIELD)
             .and_then(crate::mtime::parse);
-        nanos.map_or(self.time_ms, |it| (it.max(0) / 1_000_000) as u64)
+        nanos.map_or(self.time_ms as i64, |it| it.div_euclid(1_000_000) as i64)
     }
 
     /// Sets the time of a copy. [`Object::modified_ms`] stays the same, if the metadata has room.

@@ -14,7 +14,7 @@ use super::undo::never_existed;
 use crate::client::args::ClientArgs;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, format_bytes, note};
-use roundel_base::time::WallTime;
+use roundel_base::mtime;
 
 const FOR_KEYS: &str = "`roundel ls` lists files, as in `roundel ls ring:BUCKET`; to list keys, \
     use `roundel scan` or `roundel scan --prefix PREFIX`";
@@ -212,7 +212,7 @@ async fn list_buckets(session: &mut Session, printer: &mut Printer<'_>) -> Resul
         };
         printer.line(
             bucket,
-            bucket["time_ms"].as_u64(),
+            bucket["time_ms"].as_i64(),
             &detail,
             &format!("{SCHEME}{name}"),
         )?;
@@ -238,8 +238,13 @@ impl Printer<'_> {
             "time_ms": entry.time_ms,
         });
         let size = self.size(entry.size);
-        let own_date = entry.modified_ms.filter(|_| self.out.is_terminal);
-        self.line(&object, own_date.or(Some(entry.time_ms)), &size, &entry.key)
+        let own_date = (entry.early_ms.or(entry.modified_ms)).filter(|_| self.out.is_terminal);
+        self.line(
+            &object,
+            own_date.or(Some(entry.time_ms as i64)),
+            &size,
+            &entry.key,
+        )
     }
 
     fn version(&mut self, row: &Value, is_removed: bool) -> Result<(), Failure> {
@@ -262,7 +267,7 @@ impl Printer<'_> {
             .as_str()
             .filter(|_| self.out.is_terminal && !is_removed);
         let by = author.map(|it| format!("  (by {it})")).unwrap_or_default();
-        self.line(row, time.as_u64(), &detail, &format!("{}{by}", text("key")))
+        self.line(row, time.as_i64(), &detail, &format!("{}{by}", text("key")))
     }
 
     async fn folder(&mut self, bucket: &str, folder: &str) -> Result<(), Failure> {
@@ -296,16 +301,16 @@ impl Printer<'_> {
     fn line(
         &mut self,
         object: &Value,
-        time_ms: Option<u64>,
+        time_ms: Option<i64>,
         detail: &str,
         name: &str,
     ) -> Result<(), Failure> {
         self.lines += 1;
         // A terminal's times can be given to --as-of. Several versions may share a second.
         let time = time_ms.map(|ms| match (self.out.is_terminal, object.get("version")) {
-            (false, _) => WallTime(ms).to_string(),
-            (true, None) => format!("{} UTC", WallTime(ms)),
-            (true, Some(_)) => format!("{}.{:03} UTC", WallTime(ms), ms % 1_000),
+            (false, _) => mtime::show(ms),
+            (true, None) => format!("{} UTC", mtime::show(ms)),
+            (true, Some(_)) => format!("{}.{:03} UTC", mtime::show(ms), ms % 1_000),
         });
         let (time, name) = (time.unwrap_or_default(), escaped(name));
         Ok(match (self.json, self.out.is_terminal) {

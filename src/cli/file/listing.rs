@@ -18,7 +18,9 @@ pub(super) struct Entry {
     pub(super) etag: String,
     pub(super) time_ms: u64,
     /// The file's own date, if that is not the time of its upload.
-    pub(super) modified_ms: Option<u64>,
+    pub(super) modified_ms: Option<i64>,
+    /// The same, if it is before 1970.
+    pub(super) early_ms: Option<i64>,
 }
 
 impl Entry {

@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use roundel_base::mtime;
 use roundel_base::object::{BucketName, Object, ObjectName};
-use roundel_base::time::WallTime;
 use roundel_proto::object::Listing;
 use roundel_service::file::dlna::{features, player_type};
 use roundel_service::file::media_type::{known_types, type_of_extension};
@@ -87,7 +87,7 @@ pub(super) struct Entry {
     /// The name within the folder. That of a subfolder ends with a slash.
     pub(super) name: String,
     size: u64,
-    time_ms: u64,
+    time_ms: i64,
 }
 
 impl Entry {
@@ -174,12 +174,12 @@ impl Document {
     }
 
     /// Adds a file, unless it is not video, audio or an image.
-    pub(super) fn push_file(&mut self, path: &Path, size: u64, time_ms: u64) {
+    pub(super) fn push_file(&mut self, path: &Path, size: u64, time_ms: i64) {
         let (Some(name), Some((content_type, class))) = (path.file_name(), kind_of(&path.0)) else {
             return;
         };
         let features = features(content_type);
-        let date = WallTime(time_ms).to_string().replace(' ', "T");
+        let date = mtime::show(time_ms).replace(' ', "T");
         self.open("item", path, "");
         write!(
             self.text,

@@ -1,25 +1,18 @@
 //! Sends a folder of a backup as a ZIP archive.
 //!
-//! An archive ends with a directory of all its names, which would not fit into a board's memory.
-//! The folder is therefore traversed twice: first for the content, then for the zip's central
-//! directory. In between, 16 bytes are kept of each entry.
-//!
-//! A file that cannot be read is left out of the directory, and a last file names it. If its
-//! content has begun, that is padded to its length, so that the files after it stay in place.
+//! A file that cannot be read is left out, and a last file names it. If its content has begun, that
+//! is padded to its length, so that a reader of the stream finds the files after it.
 
 use std::collections::HashSet;
 use std::fmt::Write;
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use roundel_base::time::WallTime;
-use roundel_proto::schedule::zone;
-use roundel_service::file::zip::{self, Member};
-use roundel_service::stream::StreamAnswer;
+use roundel_service::file::zip::{self, Folder, Recipient, Writer};
 
 use crate::day::{Day, Entry};
-use crate::download::attachment;
 use crate::error::{Error, check_memory};
 use crate::reader::{Ahead, Reader};
 use crate::response::Response;
@@ -30,11 +23,17 @@ use crate::wire::tree::{Content, Node, Tree};
 
 /// The most files and folders in one archive.
 const ENTRIES_MAX: usize = 8_000_000;
+/// The memory that must be free for the next entries of the central directory, and their number.
+const DIRECTORY_STEP: (u64, usize) = (1 << 20, 1_024);
+/// The memory that each entry of a folder takes while its names are chosen.
+const NAME_BYTES: u64 = 64;
 /// The longest path. Its escaped form must fit into a field of 16 bits.
 const PATH_BYTES_MAX: usize = 20_000;
 /// The name of the file that lists what is left out. It sorts first.
 const REPORT_NAME: &str = "!FILES THAT ARE MISSING.txt";
 const REPORT_BYTES_MAX: usize = 4 << 20;
+/// Content is copied into the archive in slices of this length.
+const SLICE_BYTES: usize = 384 * 1_024;
 static PADDING: [u8; 64 * 1_024] = [0; 64 * 1_024];
 
 /// One archive while it is written.
@@ -45,20 +44,7 @@ pub(crate) struct Archive<'a> {
     pub(crate) day: &'a Day,
     /// Empty, or with its slash.
     pub(crate) path: &'a str,
-    /// The time zone in which Windows will show the dates.
-    pub(crate) zone: &'a str,
-}
-
-/// The result of writing an entry, which the central directory needs later.
-#[derive(Clone, Copy)]
-enum Written {
-    Nothing,
-    /// A damaged file that was padded to this size. The central directory omits it.
-    Padded(u64),
-    Whole {
-        size: u64,
-        crc: u32,
-    },
+    pub(crate) recipient: &'a Recipient,
 }
 
 /// The list of what is left out.
@@ -69,115 +55,114 @@ struct Report {
 }
 
 impl Archive<'_> {
-    /// Sends the archive, which the browser saves as `name`.
+    /// Sends the archive, which the browser saves as `name` with `.zip`.
     pub(crate) async fn send(&mut self, name: &str) -> Result<(), Error> {
         let root = self.reader.folder(self.day, self.path).await?;
-        let mut answer = StreamAnswer::new(200, "application/zip", "");
-        answer.may_pause = true;
-        (self.response).begin(answer.with("content-disposition", attachment(name)));
-        let (written, report) = self.send_contents(root.clone()).await?;
-        let report = match report.count {
-            0 => None,
-            _ => Some(self.send_report(report).await),
-        };
-        self.send_directory(root, &written, report).await
+        let names = self.names(&root, Vec::new())?;
+        let report_path = names.path_of(root.nodes.len(), REPORT_NAME.as_bytes(), false);
+        self.response.begin(Recipient::answer(name));
+        let writer = &mut Writer::new(&self.recipient.zone);
+        let report = self.send_contents(writer, root, names).await?;
+        if report.count > 0 {
+            let text = report.text();
+            let entry = zip::Entry {
+                path: report_path,
+                size: text.len() as u64,
+                time_ms: self.day.snapshot.time_ms,
+                mode: 0o100_644,
+            };
+            put(self.response, writer.whole(entry, text.as_bytes())).await?;
+        }
+        while let Some(piece) = writer.finish().transpose() {
+            put(self.response, piece).await?;
+        }
+        Ok(())
     }
 
-    async fn send_contents(&mut self, root: Arc<Tree>) -> Result<(Vec<Written>, Report), Error> {
-        let (mut walk, mut all, mut report) = (
-            Walk::new(self.day, self.path, root),
-            Vec::new(),
-            Report::default(),
-        );
-        let mut folders = FolderNames::default();
+    /// Chooses the names in a folder. The report's name comes last, so it replaces no file.
+    fn names(&self, tree: &Tree, path: Vec<u8>) -> Result<Folder, Error> {
+        check_memory(NAME_BYTES * tree.nodes.len() as u64)?;
+        let report = path.is_empty().then_some(REPORT_NAME.as_bytes());
+        let names = tree.nodes.iter().map(Node::exact_name).chain(report);
+        Ok(Folder::new(self.recipient.system, path, names))
+    }
+
+    async fn send_contents(
+        &mut self,
+        writer: &mut Writer,
+        root: Arc<Tree>,
+        names: Folder,
+    ) -> Result<Report, Error> {
+        let mut walk = Walk::new(self.day, self.path, root);
+        let (mut report, mut folders) = (Report::default(), FolderNames::default());
+        let (mut levels, mut count) = (vec![names], 0);
         while let Some(entry) = walk.next() {
-            if all.len() == ENTRIES_MAX {
+            count += 1;
+            if count > ENTRIES_MAX {
                 return Err(Error::TooLarge("this folder"));
-            } else if all.len() == all.capacity() {
-                check_memory(size_of_val(&all[..]) as u64)?;
+            } else if count.is_multiple_of(DIRECTORY_STEP.1) {
+                check_memory(DIRECTORY_STEP.0)?;
             }
-            let (path, mut written) = (walk.path().to_owned(), Written::Nothing);
-            let result = match &entry.node().content {
+            levels.truncate(walk.depth());
+            let (path, node) = (walk.path().to_owned(), entry.node());
+            let member = self.member(&levels[walk.depth() - 1], &entry);
+            let result = match &node.content {
                 _ if path.len() > PATH_BYTES_MAX => Err(Error::TooLarge("this name")),
                 Content::Folder(id) => match walk.enter(self.reader, id).await {
-                    Ok(()) => Ok(self.send_small(&path, entry.node(), &[]).await),
+                    Ok(tree) => {
+                        levels.push(self.names(&tree, member.path.clone())?);
+                        Ok(put(self.response, writer.whole(member, &[])).await?)
+                    }
                     Err(error) => Err(error),
                 },
                 // Unpacked on a system that ignores case, the folder's files would follow the link.
                 Content::Link(_) if folders.has(&entry) => Err(Error::LinkNamedLikeFolder),
-                Content::Link(target) => Ok(self.send_small(&path, entry.node(), target).await),
-                _ => self.send_file(&path, &entry, &mut written).await,
+                Content::Link(target) => {
+                    Ok(put(self.response, writer.whole(member, target)).await?)
+                }
+                _ => self.send_file(writer, member, &path, &entry).await?,
             };
-            match result {
-                Ok(whole) => written = whole,
-                Err(error) => self.leave_out(&path, error, &mut report).await?,
+            if let Err(error) = result {
+                self.leave_out(&path, error, &mut report).await?;
             }
-            all.push(written);
         }
-        Ok((all, report))
+        Ok(report)
     }
 
-    async fn send_small(&mut self, path: &str, node: &Node, content: &[u8]) -> Written {
-        let mut member = self.member(path, node, content.len() as u64);
-        self.send_member(&mut member, content).await;
-        Written::Whole {
-            size: member.size,
-            crc: member.crc,
-        }
-    }
-
-    async fn send_member(&mut self, member: &mut Member, content: &[u8]) {
-        let header = member.header();
-        member.crc = crc32fast::hash(content);
-        let bytes = [&header, content, &member.descriptor()].concat();
-        self.response.write(bytes.into()).await;
-    }
-
-    /// After an error, `written` says what the archive has of the file.
+    /// The inner error concerns only this file. After the outer one the archive cannot continue.
     async fn send_file(
         &mut self,
+        writer: &mut Writer,
+        mut member: zip::Entry,
         path: &str,
         entry: &Entry,
-        written: &mut Written,
-    ) -> Result<Written, Error> {
+    ) -> Result<Result<(), Error>, Error> {
         let whole_path = format!("{}{path}", self.path);
-        let mut member = self.member(path, entry.node(), entry.node().size);
-        let mut pieces = self.reader.open(self.day, &whole_path, entry).await?;
-        let size = pieces.size();
-        member.size = size;
-        let (mut crc, mut left, mut result) = (crc32fast::Hasher::new(), size, Ok(()));
-        let mut header = Some(member.header());
+        let mut pieces = match self.reader.open(self.day, &whole_path, entry).await {
+            Ok(pieces) => pieces,
+            Err(error) => return Ok(Err(error)),
+        };
+        member.size = pieces.size();
+        // The header waits for the first piece, so that most damage leaves no trace.
+        let (mut left, mut unsent) = (member.size, Some(member));
         for at in 0..pieces.lengths.len() {
             let content = match pieces.read(at, Ahead::Folder).await {
                 Ok(content) => content,
-                Err(error) => {
-                    result = Err(error);
-                    break;
-                }
+                Err(error) if unsent.is_some() => return Ok(Err(error)),
+                Err(error) => return pad(self.response, writer, left).await.map(|()| Err(error)),
             };
-            (self
-                .response
-                .write(header.take().unwrap_or_default().into()))
-            .await;
-            crc.update(&content);
+            if let Some(member) = unsent.take() {
+                put(self.response, writer.begin(member)).await?;
+            }
             left -= content.len() as u64;
-            self.response.write(content).await;
+            for slice in content.chunks(SLICE_BYTES) {
+                put(self.response, writer.content(slice)).await?;
+            }
         }
-        if header.is_some() {
-            result.clone()?;
+        if let Some(member) = unsent {
+            put(self.response, writer.begin(member)).await?;
         }
-        (self.response.write(header.unwrap_or_default().into())).await;
-        while left > 0 {
-            let padding = &PADDING[..left.min(PADDING.len() as u64) as usize];
-            left -= padding.len() as u64;
-            self.response.write(Bytes::from_static(padding)).await;
-        }
-        // The checksum omits the padding, so a program that ignores the directory notices too.
-        member.crc = crc.finalize();
-        self.response.write(member.descriptor().into()).await;
-        *written = Written::Padded(size);
-        let crc = member.crc;
-        result.map(|()| Written::Whole { size, crc })
+        put(self.response, writer.end()).await.map(Ok)
     }
 
     /// Notes an entry that cannot be delivered. Fails if that is no fault of the entry.
@@ -196,78 +181,59 @@ impl Archive<'_> {
         Ok(())
     }
 
-    async fn send_report(&mut self, Report { lines, count }: Report) -> Member {
+    /// Describes an entry of the folder that has these `names`. A file's size is not known yet.
+    fn member(&self, names: &Folder, entry: &Entry) -> zip::Entry {
+        let node = entry.node();
+        let is_folder = matches!(node.content, Content::Folder(_));
+        // Its user can always read it, whatever another system has recorded.
+        let (size, mode) = match &node.content {
+            Content::Folder(_) => (0, 0o040_700),
+            Content::Link(target) => (target.len() as u64, 0o120_777),
+            _ => (0, 0o100_400),
+        };
+        zip::Entry {
+            path: names.path_of(entry.at, node.exact_name(), is_folder),
+            size,
+            time_ms: match node.time_ms {
+                // The folders of an encrypted copy have no date.
+                0 if is_folder => self.day.snapshot.time_ms,
+                time_ms => time_ms,
+            },
+            mode: mode | u32::from(node.permissions),
+        }
+    }
+}
+
+impl Report {
+    fn text(&self) -> String {
+        let Report { lines, count } = self;
         let more = match lines.len() < REPORT_BYTES_MAX {
             true => "",
             false => "This list is cut short.\r\n",
         };
-        let text = format!(
+        format!(
             "\u{feff}These files and folders ({count}) could not be read from the backup, and are \
              NOT in this archive.\r\nIf your program has unpacked one of them, that copy is \
              damaged. Everything else is complete.\r\n\r\n{lines}{more}"
-        );
-        let mut member = Member {
-            name: REPORT_NAME.to_owned(),
-            size: text.len() as u64,
-            time_ms: self.day.snapshot.time_ms.max(0) as u64,
-            offset: self.response.offset,
-            ..Member::default()
-        };
-        self.send_member(&mut member, text.as_bytes()).await;
-        member
+        )
     }
+}
 
-    async fn send_directory(
-        &mut self,
-        root: Arc<Tree>,
-        all: &[Written],
-        report: Option<Member>,
-    ) -> Result<(), Error> {
-        let (mut walk, start) = (Walk::new(self.day, self.path, root), self.response.offset);
-        let (mut offset, mut count) = (0, 0);
-        for written in all {
-            let entry = walk.next().ok_or(Error::Damaged)?;
-            let (Written::Padded(size) | Written::Whole { size, .. }) = *written else {
-                continue;
-            };
-            let mut member = self.member(walk.path(), entry.node(), size);
-            member.offset = offset;
-            offset += (member.header().len() + member.descriptor().len()) as u64 + size;
-            if let Written::Whole { crc, .. } = *written {
-                (member.crc, count) = (crc, count + 1);
-                self.response.write(member.directory_entry().into()).await;
-            }
-            if let Content::Folder(id) = &entry.node().content {
-                walk.enter(self.reader, id).await?;
-            }
-        }
-        if let Some(report) = report {
-            count += 1;
-            self.response.write(report.directory_entry().into()).await;
-        }
-        let trailer = zip::trailer(count, start, self.response.offset);
-        self.response.write(trailer.into()).await;
-        Ok(())
-    }
+/// Sends what the writer has returned. It fails only for a name that its format cannot hold.
+async fn put(response: &mut Response, bytes: io::Result<Bytes>) -> Result<(), Error> {
+    let bytes = bytes.map_err(|_| Error::TooLarge("a name in this folder"))?;
+    response.write(bytes).await;
+    Ok(())
+}
 
-    fn member(&self, path: &str, node: &Node, size: u64) -> Member {
-        // Its user can always read it, whatever another system has recorded.
-        let (slash, mode) = match node.content {
-            Content::Folder(_) => ("/", 0o040_700),
-            Content::Link(_) => ("", 0o120_777),
-            _ => ("", 0o100_400),
-        };
-        let time_ms = node.time_ms.max(0) as u64;
-        Member {
-            name: zip::safe_name(path, size) + slash,
-            size,
-            time_ms,
-            local_ms: zone::to_local(self.zone, WallTime(time_ms)).map(|it| it.0),
-            mode: Some(mode | node.permissions),
-            offset: self.response.offset,
-            crc: 0,
-        }
+/// Ends a file whose last `left` bytes cannot be read.
+async fn pad(response: &mut Response, writer: &mut Writer, mut left: u64) -> Result<(), Error> {
+    while left > 0 {
+        let padding = &PADDING[..left.min(PADDING.len() as u64) as usize];
+        left -= padding.len() as u64;
+        put(response, writer.content(padding)).await?;
     }
+    put(response, writer.end_damaged()).await
 }
 
 /// The names of the folders in the last tree that had a link, as the least exact system sees them.
@@ -278,7 +244,7 @@ impl FolderNames {
     /// Returns whether a folder beside this entry has its name.
     fn has(&mut self, entry: &Entry) -> bool {
         let blurred = |node: &Node| {
-            let name = folded(&zip::safe_name(&node.name, 0).to_uppercase());
+            let name = folded(&String::from_utf8_lossy(node.exact_name()).to_uppercase());
             name.trim_end_matches(['.', ' ']).to_owned()
         };
         self.0.take_if(|known| !Arc::ptr_eq(&known.0, &entry.tree));

@@ -22,7 +22,7 @@ pub(crate) struct Download<'a> {
 }
 
 /// Returns the Content-Disposition that saves a response under this name.
-pub(crate) fn attachment(name: &str) -> String {
+fn attachment(name: &str) -> String {
     format!("attachment; filename*=UTF-8''{}", form::encode(name))
 }
 
@@ -43,7 +43,7 @@ impl Download<'_> {
         };
         let mut answer = StreamAnswer::new(200, content_type(&node.name, None), "")
             .with("etag", format!("\"{etag}\""))
-            .with("last-modified", format_date(time_ms))
+            .with("last-modified", format_date(node.time_ms))
             .with("accept-ranges", "bytes");
         let range = match Selection::of(self.range, self.if_range, current, size) {
             Selection::Whole => 0..size,

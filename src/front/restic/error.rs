@@ -3,6 +3,7 @@
 use roundel_offsite::Unauthentic;
 use roundel_proto::object::ObjectError;
 use roundel_runtime::background::available_memory_bytes;
+use roundel_service::file::zip::UnknownSystem;
 
 use crate::wire::FormatError;
 
@@ -16,6 +17,8 @@ const RESERVE_BYTES: u64 = 64 << 20;
 pub(crate) enum Error {
     #[error("the request is invalid; {0}")]
     Invalid(&'static str),
+    #[error(transparent)]
+    System(#[from] UnknownSystem),
     #[error("this backup is not open, or has closed by itself; open it under Backups")]
     NotOpen,
     #[error(
@@ -78,7 +81,7 @@ const REPAIR: &str = "try another day. Then choose Repair under Backups, or run 
 impl Error {
     pub(crate) fn status(&self) -> u16 {
         match self {
-            Error::Invalid(_) => 400,
+            Error::Invalid(_) | Error::System(_) => 400,
             Error::WrongPassword | Error::WrongSecret => 403,
             Error::NoRepository | Error::NoSuchDay | Error::NoSuchPath => 404,
             Error::NoCopy | Error::NotArrived => 404,

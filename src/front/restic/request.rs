@@ -23,7 +23,8 @@ pub(crate) struct Query {
     day: Option<Hash>,
     pub(crate) path: Option<String>,
     pub(crate) text: String,
-    pub(crate) zone: String,
+    pub(crate) zone: Option<String>,
+    pub(crate) system: Option<String>,
     pub(crate) is_download: bool,
     pub(crate) is_forced: bool,
 }
@@ -48,7 +49,8 @@ impl Query {
             day: find("day").and_then(|it| Hash::parse(it)),
             path: find("path").cloned(),
             text,
-            zone: find("zone").cloned().unwrap_or_default(),
+            zone: find("zone").cloned(),
+            system: find("system").cloned(),
             is_download: find("download").is_some(),
             is_forced: find("force").is_some(),
         })

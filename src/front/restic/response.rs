@@ -30,8 +30,6 @@ pub(crate) struct Response {
     throttle: Throttle,
     /// Is called whenever the client has taken a piece.
     on_progress: Box<dyn Fn() + Send + Sync>,
-    /// The length of the body so far.
-    pub(crate) offset: u64,
 }
 
 struct Body(mpsc::Receiver<Option<Bytes>>);
@@ -49,7 +47,6 @@ pub(crate) async fn respond(
         buffer: BytesMut::new(),
         throttle: Throttle::default(),
         on_progress: Box::new(on_progress),
-        offset: 0,
     };
     let started = background::spawn("restic", async move || {
         let complete = async {
@@ -87,7 +84,6 @@ impl Response {
     }
 
     pub(crate) async fn write(&mut self, mut bytes: Bytes) {
-        self.offset += bytes.len() as u64;
         if bytes.len() < BUFFER_BYTES {
             self.buffer.extend_from_slice(&std::mem::take(&mut bytes));
         }

@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use roundel_base::sync::lock;
 use roundel_base::time::WallTime;
 use roundel_proto::schedule::zone;
+use roundel_service::file::zip::Recipient;
 use roundel_service::http::guard::{check_head, check_json};
 use roundel_service::owner::OwnerSession;
 use roundel_service::principal::{Refusal, refuse};
@@ -45,7 +46,7 @@ enum Read {
         if_range: Option<String>,
         is_head: bool,
     },
-    Archive,
+    Archive(Recipient),
 }
 
 /// What a password has unlocked. A repository loads its index only once there is room for it.
@@ -121,7 +122,10 @@ async fn answer(
         "folder" => Read::Folder,
         "search" => Read::Search,
         "versions" => Read::Versions,
-        "zip" => Read::Archive,
+        "zip" => {
+            let (system, zone) = (call.query.system.as_deref(), call.query.zone.as_deref());
+            Read::Archive(Recipient::of(service, request, system, zone)?)
+        }
         _ => Read::File {
             range: request.header("range").map(Into::into),
             if_range: request.header("if-range").map(Into::into),
@@ -194,13 +198,13 @@ impl Call<'_> {
     async fn read(self, read: Read) -> Result<StreamAnswer, Error> {
         self.session().ok_or(Error::NotOpen)?.touch();
         let permit = match read {
-            Read::File { .. } | Read::Archive => self.wait_for(&self.state.downloads).await?,
+            Read::File { .. } | Read::Archive(_) => self.wait_for(&self.state.downloads).await?,
             _ => self.wait_for(&self.state.listings).await?,
         };
         let (session, query) = (self.session().ok_or(Error::NotOpen)?, self.query);
         let (closed, used) = (session.closed(), session.clone());
         let work = async move |response: &mut Response| {
-            let is_saved = query.is_download || matches!(read, Read::Archive);
+            let is_saved = query.is_download || matches!(read, Read::Archive(_));
             let _held = (permit, is_saved.then(|| session.begin_download()));
             let Err(mut error) = run(&session, &query, read, response).await else {
                 return Ok(());
@@ -255,7 +259,7 @@ async fn run(
             };
             download.send(reader, &day().await?, response).await
         }
-        Read::Archive => {
+        Read::Archive(recipient) => {
             let (day, path) = (&day().await?, &query.folder().unwrap_or_default());
             let mut archive = Archive {
                 session,
@@ -263,22 +267,21 @@ async fn run(
                 response,
                 day,
                 path,
-                zone: &query.zone,
+                recipient: &recipient,
             };
-            archive.send(&archive_name(query, path, day)).await
+            let name = archive_name(query, path, day, &recipient.zone);
+            archive.send(&name).await
         }
     }
 }
 
-/// Returns a name such as `Photos 2026-12-22.zip`.
-fn archive_name(query: &Query, path: &str, day: &Day) -> String {
+/// Returns a name such as `Photos 2026-12-22`.
+fn archive_name(query: &Query, path: &str, day: &Day, zone: &str) -> String {
     let folder = path.split_terminator('/').next_back();
     let time = WallTime(day.snapshot.time_ms.max(0) as u64);
-    let time = zone::to_local(&query.zone, time)
-        .unwrap_or(time)
-        .to_string();
+    let time = zone::to_local(zone, time).unwrap_or(time).to_string();
     format!(
-        "{} {time:.10}.zip",
+        "{} {time:.10}",
         folder.unwrap_or(query.place.bucket.as_str())
     )
 }

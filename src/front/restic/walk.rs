@@ -47,6 +47,11 @@ impl<'a> Walk<'a> {
         &self.path
     }
 
+    /// Returns the number of folders around the last entry, with the first one.
+    pub(crate) fn depth(&self) -> usize {
+        self.levels.len()
+    }
+
     pub(crate) fn next(&mut self) -> Option<Entry> {
         loop {
             let level = self.levels.last_mut()?;
@@ -64,8 +69,12 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Continues within the last entry, which is the folder `id`.
-    pub(crate) async fn enter(&mut self, reader: &mut Reader, id: &Hash) -> Result<(), Error> {
+    /// Continues within the last entry, which is the folder `id`. Returns its tree.
+    pub(crate) async fn enter(
+        &mut self,
+        reader: &mut Reader,
+        id: &Hash,
+    ) -> Result<Arc<Tree>, Error> {
         if self.levels.len() == DEPTH_MAX {
             return Err(Error::TooLarge("the depth of this folder"));
         }
@@ -73,10 +82,10 @@ impl<'a> Walk<'a> {
         let tree = reader.tree(self.day, &path, id).await?;
         self.path.push('/');
         self.levels.push(Level {
-            tree,
+            tree: tree.clone(),
             next: 0,
             path_bytes: self.path.len(),
         });
-        Ok(())
+        Ok(tree)
     }
 }

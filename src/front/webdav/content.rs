@@ -35,7 +35,11 @@ impl DavCall {
             };
         };
         let shown_ms = object.modified_ms();
-        object.time_ms = compared_ms(&self.request, shown_ms, written_ms.max(object.time_ms));
+        object.time_ms = compared_ms(
+            &self.request,
+            validator_ms(&object),
+            written_ms.max(object.time_ms),
+        );
         let answer = self
             .service
             .answer_object(&self.request, &name, &object, None);
@@ -139,11 +143,9 @@ impl DavCall {
         let current = target.map(|resource| match resource {
             Resource::File(file) => (
                 file.etag(),
-                compared_ms(&self.request, file.modified_ms(), file.time_ms),
+                compared_ms(&self.request, validator_ms(file), file.time_ms),
             ),
-            Resource::Folder(marker) => {
-                ("/".into(), marker.as_ref().map_or(0, Object::modified_ms))
-            }
+            Resource::Folder(marker) => ("/".into(), marker.as_ref().map_or(0, validator_ms)),
         });
         Ok(write_condition(&self.request.headers, current)?)
     }
@@ -204,4 +206,9 @@ impl DavCall {
         self.service.histories().note_write(name.bucket());
         Ok(StreamAnswer::empty(201))
     }
+}
+
+/// Returns a file's date for a condition, which cannot name one before 1970.
+fn validator_ms(object: &Object) -> u64 {
+    object.modified_ms().max(0) as u64
 }

@@ -1,10 +1,10 @@
 //! The properties of a resource: those that follow from its record, and those that clients store.
 
+use roundel_base::mtime;
 use roundel_base::object::{Object, Usage};
 use roundel_proto::object::folder::{Lock, Resource};
 use roundel_service::file::media_type::content_type;
 use roundel_wire::conditional::format_date;
-use roundel_wire::date;
 use roundel_wire::xml::push_text;
 
 use super::lock::describe;
@@ -99,13 +99,13 @@ impl Query {
     /// Returns the content of a property of WebDAV's own, as XML.
     fn compute(&self, name: &str, place: &Place, resource: &Resource) -> Option<String> {
         let (object, usage) = (resource.object(), self.usage.as_ref());
-        let time_ms = object.map_or(self.folder_ms, Object::modified_ms);
+        let time_ms = object.map_or(self.folder_ms as i64, Object::modified_ms);
         let file = object.filter(|_| !resource.is_folder());
         Some(match name {
             "resourcetype" if resource.is_folder() => own("collection", ""),
             "resourcetype" => String::new(),
             "getlastmodified" => format_date(time_ms),
-            "creationdate" => date::extended(time_ms).get(..19)?.to_owned() + "Z",
+            "creationdate" => mtime::show(time_ms).replace(' ', "T") + "Z",
             "getcontentlength" => file?.size().to_string(),
             "getetag" => format!("\"{}\"", file?.etag()),
             "getcontenttype" => {

@@ -1,10 +1,11 @@
 //! Streams a folder as a ZIP archive.
 //!
-//! The names are listed first, because the archive ends with all of them. A file that is removed
-//! meanwhile is left out. Any other failure breaks the response, so that no client takes a part
-//! for the whole.
+//! The keys are listed first, because a name may depend on the others in its folder. A file that is
+//! removed meanwhile is left out. Any other failure breaks the response, so that no client takes a
+//! part for the whole.
 
-use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use roundel_proto::object::{ListRequest, ObjectError};
 use super::FileError;
 use super::download::Download;
 use super::slot::Transfer;
-use super::zip::{self, Member};
+use super::zip::{Entry, Folder, Recipient, System, Writer};
 use crate::Service;
 use crate::stream::{BodyError, PieceFuture, Pieces, StreamRequest};
 
@@ -25,8 +26,6 @@ use crate::stream::{BodyError, PieceFuture, Pieces, StreamRequest};
 const NAMES_BYTES_MAX: (usize, usize) = (1 << 20, 24 << 20);
 /// The memory for each name besides its text.
 const MEMBER_BYTES: usize = 96;
-/// Directory entries in one piece of the response.
-const ENTRIES_AT_ONCE: usize = 100;
 
 /// The body of a response with an archive.
 pub(crate) struct Archive {
@@ -35,13 +34,23 @@ pub(crate) struct Archive {
     large: Option<OwnedMutexGuard<()>>,
     bucket: BucketName,
     prefix: String,
-    /// The keys that are left, without the prefix.
-    keys: VecDeque<String>,
-    current: Option<(Member, Download, crc32fast::Hasher)>,
-    finished: VecDeque<Member>,
-    /// The number of files, and the offset of the directory, once that has begun.
-    directory: Option<(u64, u64)>,
-    offset: u64,
+    /// Sorted, and without the prefix.
+    keys: Vec<String>,
+    system: System,
+    /// The folders around the next entry.
+    levels: Vec<Level>,
+    current: Option<Download>,
+    writer: Writer,
+}
+
+/// A folder whose entries are being written.
+struct Level {
+    /// The length of its part of the keys, with the slash.
+    key_bytes: usize,
+    /// The positions of the keys of each entry. Folders are first, so that they keep their names.
+    entries: Vec<Range<usize>>,
+    next: usize,
+    names: Folder,
 }
 
 impl Archive {
@@ -53,6 +62,7 @@ impl Archive {
         bucket: BucketName,
         prefix: String,
         only: &[String],
+        recipient: Recipient,
     ) -> Result<Option<Self>, FileError> {
         let mut archive = Archive {
             service: service.clone(),
@@ -60,11 +70,11 @@ impl Archive {
             large: None,
             bucket,
             prefix,
-            keys: VecDeque::new(),
+            keys: Vec::new(),
+            system: recipient.system,
+            levels: Vec::new(),
             current: None,
-            finished: VecDeque::new(),
-            directory: None,
-            offset: 0,
+            writer: Writer::new(&recipient.zone),
         };
         Ok(archive.list(only).await?.then_some(archive))
     }
@@ -105,70 +115,100 @@ impl Archive {
                 }
             }
         }
-        self.finished.reserve_exact(self.keys.len());
+        self.keys.sort_unstable();
+        self.keys.dedup();
+        self.enter(0..self.keys.len(), 0, Vec::new());
         (!self.keys.is_empty())
             .then_some(true)
             .ok_or(ObjectError::NoSuchKey.into())
     }
 
-    async fn read(&mut self) -> Result<Option<Bytes>, BodyError> {
-        if let Some((_, download, crc)) = &mut self.current
-            && let Some(bytes) = download.next().await?
-        {
-            crc.update(&bytes);
-            return Ok(Some(bytes));
+    /// Continues in the folder that has these keys, and this `path` in the archive.
+    fn enter(&mut self, keys: Range<usize>, key_bytes: usize, path: Vec<u8>) {
+        let (mut entries, mut start) = (Vec::new(), keys.start);
+        let is_same = |a: &String, b: &String| segment(a, key_bytes) == segment(b, key_bytes);
+        for group in self.keys[keys].chunk_by(is_same) {
+            entries.push(start..start + group.len());
+            start += group.len();
         }
-        if let Some((mut member, _, crc)) = self.current.take() {
-            member.crc = crc.finalize();
-            let descriptor = member.descriptor();
-            self.finished.push_back(member);
-            return Ok(Some(descriptor.into()));
+        let first = |entry: &Range<usize>| segment(&self.keys[entry.start], key_bytes);
+        entries.sort_by_key(|entry| !first(entry).1);
+        let names = entries.iter().map(|entry| first(entry).0);
+        self.levels.push(Level {
+            key_bytes,
+            names: Folder::new(self.system, path, names),
+            entries,
+            next: 0,
+        });
+    }
+
+    /// Returns the position of the next key, and its path as a file.
+    fn next_key(&mut self) -> Option<(usize, Vec<u8>)> {
+        loop {
+            let level = self.levels.last_mut()?;
+            let Some(keys) = level.entries.get(level.next).cloned() else {
+                self.levels.pop();
+                continue;
+            };
+            let (name, is_folder) = segment(&self.keys[keys.start], level.key_bytes);
+            let path = level.names.path_of(level.next, name, is_folder);
+            level.next += 1;
+            if !is_folder {
+                return Some((keys.start, path));
+            }
+            let key_bytes = level.key_bytes + name.len() + 1;
+            self.enter(keys, key_bytes, path);
         }
-        while let Some(key) = self.keys.pop_front() {
+    }
+
+    async fn read(&mut self) -> io::Result<Option<Bytes>> {
+        if let Some(download) = &mut self.current {
+            if let Some(bytes) = download.next().await.map_err(io::Error::other)? {
+                return self.writer.content(&bytes).map(Some);
+            }
+            self.current = None;
+            return self.writer.end().map(Some);
+        }
+        while let Some((at, path)) = self.next_key() {
+            let key = &self.keys[at];
             let name = ObjectName::new(self.bucket.clone(), &format!("{}{key}", self.prefix));
-            let name = name.map_err(|_| BodyError::Broken)?;
+            let name = name.map_err(io::Error::other)?;
             let object = match self.service.objects().get(&name).await {
                 Err(ObjectError::NoSuchKey) => continue,
                 // S3 clients mark the folder itself with an empty file.
                 Ok(object) if key.is_empty() && object.size() == 0 => continue,
-                found => found.map_err(|_| BodyError::Broken)?,
+                found => found.map_err(io::Error::other)?,
             };
-            let member = Member {
-                name: zip::safe_name(&key, object.size()),
+            let mut entry = Entry {
+                path,
                 size: object.size(),
                 time_ms: object.modified_ms(),
-                offset: self.offset,
-                ..Member::default()
+                mode: 0o100_644,
             };
-            let (header, transfer) = (member.header(), Some(self.transfer.clone()));
-            let download = Download::new(&self.service, &name, &object, 0..member.size, transfer);
-            self.current = Some((member, download, crc32fast::Hasher::new()));
-            return Ok(Some(header.into()));
+            if let Some(level) = self.levels.last()
+                && key.ends_with('/')
+                && entry.size == 0
+            {
+                (entry.path, entry.mode) = (level.names.path().to_vec(), 0o040_755);
+                return self.writer.whole(entry, &[]).map(Some);
+            }
+            let transfer = Some(self.transfer.clone());
+            let download = Download::new(&self.service, &name, &object, 0..entry.size, transfer);
+            self.current = Some(download);
+            return self.writer.begin(entry).map(Some);
         }
-        Ok(self.read_directory())
-    }
-
-    fn read_directory(&mut self) -> Option<Bytes> {
-        let left = self.finished.len();
-        if left == 0 && self.directory.is_some() {
-            return None;
-        }
-        let (count, start) = *self.directory.get_or_insert((left as u64, self.offset));
-        let members = self.finished.drain(..left.min(ENTRIES_AT_ONCE));
-        let mut piece = Vec::from_iter(members.flat_map(|it| it.directory_entry()));
-        if self.finished.is_empty() {
-            piece.extend(zip::trailer(count, start, self.offset + piece.len() as u64));
-        }
-        Some(piece.into())
+        self.writer.finish()
     }
 }
 
 impl Pieces for Archive {
     fn next(&mut self) -> PieceFuture<'_> {
-        Box::pin(async move {
-            let piece = self.read().await?;
-            self.offset += piece.as_ref().map_or(0, |it| it.len() as u64);
-            Ok(piece)
-        })
+        Box::pin(async move { self.read().await.map_err(|_| BodyError::Broken) })
     }
+}
+
+/// Returns the name that begins at `start` in a key, and whether it is that of a folder.
+fn segment(key: &str, start: usize) -> (&[u8], bool) {
+    let rest = &key[start..];
+    (rest.split_once('/')).map_or((rest.as_bytes(), false), |it| (it.0.as_bytes(), true))
 }

@@ -138,8 +138,12 @@ impl Service {
         let rows = listing.entries.iter().map(|(modified_ms, it)| {
             let mut row =
                 json!({"key": it.key, "size": it.size, "etag": it.etag, "time_ms": it.time_ms});
-            if *modified_ms != it.time_ms {
-                row["modified_ms"] = (*modified_ms).into();
+            if *modified_ms != it.time_ms as i64 {
+                row["modified_ms"] = (*modified_ms).max(0).into();
+            }
+            // The command line of 0.2.0 rejects a listing with a negative `modified_ms`.
+            if *modified_ms < 0 {
+                row["early_ms"] = (*modified_ms).into();
             }
             row
         });

@@ -19,6 +19,7 @@ use roundel_wire::jsonrpc::Code;
 
 use super::proxy::is_outsider;
 use crate::call::Denial;
+use crate::file::zip::Recipient;
 use crate::file::{Archive, Fallback, FileError, UploadPlan, Uploaded};
 use crate::file::{compared_ms, has_condition, parse_version, stored_headers, write_condition};
 use crate::quota::has_credentials;
@@ -33,8 +34,8 @@ pub const FILE_BYTES_MAX: u64 = 5 << 40;
 const PART_RUNS_MAX: usize = 200;
 /// The names in the parameter `only` of an archive.
 const CHOSEN_MAX: usize = 100;
-const INVALID_ARCHIVE: &str = "the query is invalid; give zip=FOLDER/, and optionally only= with a \
-    JSON array of up to 100 names";
+const INVALID_ARCHIVE: &str = "the query is invalid; give zip=FOLDER/, and optionally system=, \
+    zone=, and only= with a JSON array of up to 100 names";
 const SHARE_NEEDS_TIME: &str = "the ring does not know the time, so it cannot tell whether this \
     link has expired; try again once its router is connected to the internet";
 const INVALID_SHARE: &str = "this link has expired or was ended, or its file has changed or is not \
@@ -166,7 +167,7 @@ impl Service {
         Ok(written(201, &put.await?))
     }
 
-    /// Answers `GET /files/BUCKET?zip=FOLDER/&only=["NAME",…]`.
+    /// Answers `GET /files/BUCKET?zip=FOLDER/&only=["NAME",…]&system=SYSTEM&zone=ZONE`.
     async fn get_archive(
         &self,
         request: &StreamRequest,
@@ -176,28 +177,30 @@ impl Service {
         let bucket = BucketName::new(&form::decode(bucket)?)?;
         self.check_reader(request, &bucket, caller)?;
         let (mut prefix, mut only) = (String::new(), vec![String::new()]);
+        let (mut system, mut zone) = (None, None);
         for (name, value) in form::parameters(request.path_and_query().1)? {
             match (name.as_str(), serde_json::from_str::<Vec<String>>(&value)) {
                 ("zip", _) if value.is_empty() || value.ends_with('/') => prefix = value,
                 ("zip", _) => prefix = value + "/",
                 ("only", Ok(names)) if names.len() <= CHOSEN_MAX => only = names,
+                ("system", _) => system = Some(value),
+                ("zone", _) => zone = Some(value),
                 _ => return Err(Rejection::bad(INVALID_ARCHIVE)),
             }
         }
+        let recipient = Recipient::of(self, request, system.as_deref(), zone.as_deref());
+        let recipient = recipient.map_err(|error| Rejection::bad(error.to_string()))?;
         self.admit(request, has_credentials(caller)).await?;
         let folder = prefix.rsplit('/').find(|it| !it.is_empty());
-        let name = form::encode(folder.unwrap_or(bucket.as_str()));
-        let mut answer =
-            self.restrict_reuse(StreamAnswer::new(200, "application/zip", ""), &bucket);
-        let Some(archive) = Archive::open(self, request, bucket, prefix, &only).await? else {
+        let answer = Recipient::answer(folder.unwrap_or(bucket.as_str()));
+        let mut answer = self.restrict_reuse(answer, &bucket);
+        let archive = Archive::open(self, request, bucket, prefix, &only, recipient);
+        let Some(archive) = archive.await? else {
             let reason = "these are too many files for one archive; use `roundel cp -r`";
             return Err(Rejection::Refused(413, reason.into()));
         };
-        (answer.body, answer.may_pause) = (AnswerBody::Pieces(Box::new(archive)), true);
-        Ok(answer.with(
-            "content-disposition",
-            format!("attachment; filename*=UTF-8''{name}.zip"),
-        ))
+        answer.body = AnswerBody::Pieces(Box::new(archive));
+        Ok(answer)
     }
 
     /// Checks that the caller may write to a bucket, and admits the request.

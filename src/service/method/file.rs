@@ -110,8 +110,8 @@ pub(super) const METHODS: &[Method] = &[
             AS_OF,
             PARTIAL,
         ],
-        "{objects: [{key, size, etag, time_ms, modified_ms?}], folders, next} or {buckets: \
-         [{name, public, time_ms}]}",
+        "{objects: [{key, size, etag, time_ms, modified_ms?, early_ms?}], folders, next} or \
+         {buckets: [{name, public, time_ms}]}",
         "Lists the buckets, or the files of one. A private bucket needs the scope write.",
     ),
     method(

@@ -39,12 +39,13 @@ fn archive_has_the_files_and_dates_and_no_name_leaves_its_folder() {
                 .trim()
                 .to_owned()
         };
-        assert_eq!(list("in"), "%2E2E/x:1 %/y:2 a%5Cb:3 e/:0 ä:1048577 äx:4");
+        assert_eq!(list("in"), r"%2E%2E/x:1 %/y:2 e/:0 a\b:3 ä:1048577 äx:4");
         assert_eq!(
-            list("in/&only=[%22%C3%A4%22,%22../%22]"),
-            "ä:1048577 %2E2E/x:1"
+            list("in/&only=[%22%C3%A4%22,%22../%22,%22../x%22]"),
+            "%2E%2E/x:1 ä:1048577"
         );
         expect(board, 404, "GET /files/box?zip=missing", &[], b"");
+        expect(board, 400, "GET /files/box?zip&system=dos", &[], b"");
         expect(board, 400, "GET /files/box?zip&only=a", &[], b"");
     });
 }

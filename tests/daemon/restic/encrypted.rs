@@ -51,6 +51,7 @@ const SOURCE: &str = r#"
     for name in ../up /top a a/b; do
         there call put_object "{\"bucket\":\"odd\",\"key\":\"$name\",\"text\":\"$name\"}"
     done
+    python3 $TESTS/unpack.py make 1 names bucket; there cp -r names/. ring:names/
     there put lamp '{"on": true}'; there count bell 17; there put strong/code 7
     export RESTIC_REPOSITORY=$PWD/laptop
     restic init; (cd tree/2026; restic backup .); echo state=good >laptop/roundel-report.txt
@@ -60,7 +61,7 @@ const SOURCE: &str = r#"
     there site share aunt
     there site sheet aunt | grep -oE '(\w{4}-){7}\w{4}' >key
     timeout 60 sh -c 'until $R site keep home --max 1G; do sleep 1; done'
-    arrived photos odd laptop keys strong-keys
+    arrived photos odd names laptop keys strong-keys
 
     echo second >tree/note; there cp tree/note ring:photos/note --yes
     there rm ring:photos/many/1000; rm tree/many/1000
@@ -146,6 +147,11 @@ fn copy_opens_with_the_key_or_the_password_and_has_every_file_of_every_state() {
         let names = home.sh("open $(cat key) >&2; get zip $(day) -oodd.zip
             python3 -m zipfile -e odd.zip odd; cd odd; grep -r . | LC_ALL=C sort");
         assert_eq!(names, "%{file}a:a\n%{}../up:../up\n%{}/top:/top\na/b:a/b\n");
+
+        home.backup = "home.names/.encrypted".to_owned();
+        home.sh(r#"open $(cat key); zip="zip $(day) zone=Europe/Berlin"
+            get $zip -oexact.zip; get $zip system=windows -owindows.zip
+            python3 $TESTS/unpack.py check names exact.zip windows.zip"#);
 
         home.backup = "home.laptop".to_owned();
         let beach = "open >&2; get file $(day) path=Été/beach.jpg";

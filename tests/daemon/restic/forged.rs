@@ -107,7 +107,9 @@ fn backup_of_windows_begins_in_the_home_and_a_file_over_4_gib_has_ranges() {
         if std::env::var_os("ROUNDEL_LONG").is_some() {
             let listed = home.sh(
                 "get zip $(day) zone=Europe/Berlin | cp --sparse=always /dev/stdin all.zip
-                python3 -m zipfile -t all.zip; python3 -m zipfile -l all.zip",
+                python3 -m zipfile -t all.zip; python3 -m zipfile -l all.zip
+                unzip -tq all.zip; cat all.zip | bsdtar -xOf - | wc -c | grep -x 4303355910
+                java $TESTS/StreamReader.java all.zip | wc -l | grep -x 5",
             );
             assert!(!listed.contains("corrupted"), "{listed}");
             assert!(
@@ -157,7 +159,7 @@ fn hostile_repository_stays_in_its_folder_and_within_the_limits() {
             r#"get zip $(day) path=plain -oall.zip; python3 -c 'import zipfile
 print([it for it in zipfile.ZipFile("all.zip").namelist() if not it.startswith("d/")])'"#,
         );
-        let expected = "['%2E%2E', '%2Froot', '..%2Fup', '..%5Cup', 'C%3Ax', 'a\\r\\nb', 'etc/', \
+        let expected = "['%2E%2E', '%2Froot', '..%2Fup', '..%5Cup', 'C:x', 'a\\r\\nb', 'etc/', \
                         'etc/passwd', 'twice', 'twice (2)', '!FILES THAT ARE MISSING.txt']\n";
         assert_eq!(names, expected);
         let failures = home.sh("get state");

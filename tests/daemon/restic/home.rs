@@ -92,6 +92,7 @@ impl Home {
         ]);
         shell.env("ROUNDEL_NODE", self.boards[0].address.to_string());
         shell.env("TREE", tests.join("tree.py"));
+        shell.env("TESTS", tests);
         let output = shell.current_dir(&self.root).output().unwrap();
         assert!(output.status.success(), "{}", text(&output));
         String::from_utf8_lossy(&output.stdout).into_owned()

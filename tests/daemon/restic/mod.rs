@@ -1,5 +1,6 @@
 //! Backups that the real restic has written, read through `/backups/` by curl.
 
+mod archive;
 mod encrypted;
 mod forged;
 mod home;

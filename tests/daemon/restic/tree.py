@@ -42,8 +42,7 @@ def make(rng, folder, depth):
 
 def on_disk(folder, prefix=""):
     for entry in os.scandir(folder):
-        name = entry.name.replace(b"\xe9", b"%E9").replace(b":", b"%3A").replace(b"\\", b"%5C")
-        name = prefix + name.decode()
+        name = prefix + os.fsdecode(entry.name)
         status, content = entry.stat(follow_symlinks=False), b""
         if entry.is_symlink():
             content = os.readlink(entry.path)
@@ -62,7 +61,8 @@ def in_archive(path):
     with zipfile.ZipFile(path) as archive:
         for it in archive.infolist():
             (mtime,) = struct.unpack_from("<I", it.extra, 5)
-            yield it.filename, (it.external_attr >> 16, mtime, archive.read(it))
+            name = it.filename.encode("utf-8" if it.flag_bits & 0x800 else "cp437")
+            yield os.fsdecode(name), (it.external_attr >> 16, mtime, archive.read(it))
 
 
 if sys.argv[1] == "make":

@@ -6,7 +6,7 @@ use roundel_offsite::{Listing, Root, Step, Version};
 
 use super::EncryptedCopy;
 use super::content::{OpenFile, locate};
-use super::path::{FILE, name_of, path_of};
+use super::path::{FILE, name_of, original_name, path_of};
 use crate::day::{Day, Entry};
 use crate::error::{Error, check_memory};
 use crate::wire::Hash;
@@ -58,6 +58,7 @@ impl CopyReader {
         for namesakes in nodes.chunk_by_mut(|a, b| a.name == b.name) {
             if let [file, _] = namesakes {
                 file.name.insert_str(0, FILE);
+                file.original_name = None;
             }
         }
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
@@ -134,6 +135,7 @@ impl CopyReader {
 /// time, since an inventory has only files.
 pub(crate) fn folder_node(name: String, day: &Day) -> Node {
     Node {
+        original_name: original_name(&name),
         name,
         content: Content::Folder(day.id),
         size: 0,
@@ -144,6 +146,7 @@ pub(crate) fn folder_node(name: String, day: &Day) -> Node {
 
 fn file_node(name: String, version: &Version) -> Node {
     Node {
+        original_name: original_name(&name),
         name,
         content: Content::File([content_hash(version)].into()),
         size: version.entry.size,

@@ -27,6 +27,12 @@ pub(super) fn name_of(path: &str) -> String {
     Vec::from_iter(segments).join("/")
 }
 
+/// Returns a segment without its mark, if it has one and a file can have that name.
+pub(super) fn original_name(segment: &str) -> Option<Box<[u8]>> {
+    let name = segment.strip_prefix(PLAIN)?;
+    (!matches!(name, "" | "." | "..")).then(|| name.as_bytes().into())
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

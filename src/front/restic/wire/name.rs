@@ -1,14 +1,19 @@
 //! The name of a file. restic stores any bytes, quoted like a string of Go.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Returns a stored name as text that is safe as one segment of a path.
+/// Returns the bytes of a stored name.
+pub(super) fn exact(quoted: &str) -> Cow<'_, [u8]> {
+    let unquoted = quoted.contains('\\').then(|| unquote(quoted)).flatten();
+    unquoted.map_or(quoted.as_bytes().into(), Cow::Owned)
+}
+
+/// Returns a name as text that is safe as one segment of a path.
 ///
 /// These bytes are percent-encoded: those that are not UTF-8, `/` and NUL, and the dots and spaces
 /// of a name that has nothing else, since Windows reads `.. ` as `..`.
-pub(super) fn decode(quoted: &str) -> String {
-    let unquoted = quoted.contains('\\').then(|| unquote(quoted)).flatten();
-    let bytes = unquoted.as_deref().unwrap_or(quoted.as_bytes());
+pub(super) fn decode(bytes: &[u8]) -> String {
     let is_dots = bytes.iter().all(|it| b". ".contains(it));
     let mut name = String::with_capacity(bytes.len());
     let escape = |name: &mut String, byte: u8| _ = write!(name, "%{byte:02X}");
@@ -69,7 +74,7 @@ mod tests {
             ("", "%"),
             (r"C:\Users\ä", r"C:\Users\ä"),
         ] {
-            assert_eq!(decode(stored), name);
+            assert_eq!(decode(&exact(stored)), name);
         }
     }
 }

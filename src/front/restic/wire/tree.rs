@@ -6,6 +6,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
+use roundel_base::mtime::EARLIEST_MS;
+
 use super::{First, FormatError, Hash, name, time};
 
 /// The most entries in one folder.
@@ -24,6 +26,8 @@ pub struct Tree {
 pub struct Node {
     /// One segment of a path: it is never empty, `.` or `..`, and has no slash.
     pub name: String,
+    /// The name on its computer, if that differs.
+    pub original_name: Option<Box<[u8]>>,
     /// What it is.
     pub content: Content,
     /// The size that the backup program has recorded. The blobs decide what is delivered.
@@ -81,6 +85,7 @@ impl Tree {
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         for namesakes in nodes.chunk_by_mut(|a, b| a.name == b.name) {
             for (number, node) in (2..).zip(&mut namesakes[1..]) {
+                node.original_name = Some(node.exact_name().into());
                 node.name += &format!(" ({number})");
             }
         }
@@ -96,6 +101,11 @@ impl Tree {
 }
 
 impl Node {
+    /// Returns its name as it was on its computer, which can be any bytes.
+    pub fn exact_name(&self) -> &[u8] {
+        (self.original_name.as_deref()).unwrap_or(self.name.as_bytes())
+    }
+
     /// Returns the blobs of a file. Any other entry has none.
     pub fn blobs(&self) -> &[Hash] {
         match &self.content {
@@ -115,11 +125,15 @@ impl From<StoredNode<'_>> for Node {
             ("symlink", _, Some(target)) => Content::Link(target.into()),
             _ => Content::Special,
         };
+        let time_ms = stored.mtime.and_then(time::parse_ms);
+        let exact = name::exact(&stored.name);
+        let name = name::decode(&exact);
         Node {
-            name: name::decode(&stored.name),
+            original_name: (name.as_bytes() != &*exact).then(|| exact.into()),
+            name,
             content,
             size: stored.size.unwrap_or(0),
-            time_ms: stored.mtime.and_then(time::parse_ms).unwrap_or(0),
+            time_ms: time_ms.filter(|it| *it >= EARLIEST_MS).unwrap_or(0),
             permissions: (stored.mode.unwrap_or(0) & 0o777) as u16,
         }
     }

@@ -49,7 +49,7 @@ pub struct Listed {
     /// The object, or `None` for a marker.
     pub file: Option<Entry>,
     /// Its [`Object::modified_ms`].
-    pub modified_ms: Option<u64>,
+    pub modified_ms: Option<i64>,
     /// The entry has its own S3 version.
     pub is_numbered: bool,
     /// An undo wrote it.
@@ -272,7 +272,7 @@ impl<R: Ring> Objects<R> {
         bucket: &BucketName,
         request: &ListRequest,
         time: Option<Stamp>,
-    ) -> Result<(Listing<(u64, Entry)>, u64), ObjectError> {
+    ) -> Result<(Listing<(i64, Entry)>, u64), ObjectError> {
         let Some(time) = time else {
             let dated = |key: &str, it: Object| (it.modified_ms(), Entry::new(key, it));
             return Ok((self.list_complete_with(bucket, request, dated).await?, 0));

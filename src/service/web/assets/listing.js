@@ -49,7 +49,7 @@ export async function* rowsOf({ bucket, key: prefix }, search, past) {
     const page = await (isTrash ? call('list_versions', { ...params, removed: true }) : call('list_objects', { ...params, degraded: true, as_of: timeMs, partial: isPartial }));
     if ('thinned' in page) past.isThinned = true;
     const files = isTrash ? page.versions.map((it) => ({ ...row('file', it.key, `version=${it.version}`), size: it.size, timeMs: it.removed_ms }))
-      : page.objects.map((it) => ({ ...row('file', it.key, timeMs ? `as_of=${timeMs}${isPartial ? '&partial=true' : ''}` : undefined), size: it.size, etag: it.etag, timeMs: it.modified_ms ?? it.time_ms }));
+      : page.objects.map((it) => ({ ...row('file', it.key, timeMs ? `as_of=${timeMs}${isPartial ? '&partial=true' : ''}` : undefined), size: it.size, etag: it.etag, timeMs: it.early_ms ?? it.modified_ms ?? it.time_ms }));
     yield [...page.folders.map((key) => row('folder', key)), ...files.filter((it) => !isMarker({ key: it.place.key, size: it.size }))].filter(matcher(search));
     after = page.next ?? undefined;
   } while (after !== undefined);

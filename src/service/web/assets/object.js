@@ -2,11 +2,12 @@
 
 import { call } from './wire.js';
 import { count, keyText } from './word.js';
+import { BROWSER_ZONE } from './zone.js';
 
 /**
  * @typedef {{bucket: string, key: string, query?: string, url?: string}} Place A file, or a folder if the key is a
  * prefix. The list of buckets has an empty `bucket`. The query selects an earlier version. A file inside a backup has a URL.
- * @typedef {{key: string, size: number, etag: string, time_ms: number, modified_ms?: number}} Entry
+ * @typedef {{key: string, size: number, etag: string, time_ms: number, modified_ms?: number, early_ms?: number}} Entry
  * @typedef {{objects: Entry[], folders: string[], next: ?string}} Listing
  * @typedef {{key: string, kind: ?('file' | 'folder'), below_file: ?string}} Found `below_file` is a file where the path needs a folder.
  */
@@ -44,7 +45,7 @@ export function urlOf({ bucket, key, query, url }, isDownload) {
  * @param {Place} folder
  * @param {string[]} only The names to include, or none for all.
  */
-export const zipUrlOf = ({ bucket, key }, only) => `/files/${encodeURIComponent(bucket)}?zip=${encodeURIComponent(key)}`
+export const zipUrlOf = ({ bucket, key }, only) => `/files/${encodeURIComponent(bucket)}?zip=${encodeURIComponent(key)}&zone=${encodeURIComponent(BROWSER_ZONE)}`
   + (only.length ? `&only=${encodeURIComponent(JSON.stringify(only))}` : '');
 
 /**

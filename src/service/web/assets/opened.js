@@ -36,7 +36,7 @@ let [first, isComplete] = [0, false];
 let wantsGrid = null;
 let loading = new AbortController();
 
-const [search, order, daySelect] = /** @type {HTMLInputElement[]} */ (['opened-search', 'opened-order', 'opened-day'].map(byId));
+const [search, order, daySelect, system] = /** @type {HTMLInputElement[]} */ (['opened-search', 'opened-order', 'opened-day', 'opened-system'].map(byId));
 const isSearch = () => search.value.trim() !== '';
 const isGrid = () => !isSearch() && (wantsGrid ?? 2 * rows.filter(isPicture).length > rows.length);
 const pageRows = () => (isGrid() ? PAGE_TILES : PAGE_ROWS);
@@ -45,7 +45,7 @@ const dayOf = (id) => days?.find((it) => it.day === id);
 /** @param {string} id A day, which may be of another folder than the one that is shown. */
 const isSameFolder = (id) => dayOf(id)?.folder === dayOf(day)?.folder;
 /** @type {(day: string, path: string) => string} */
-const zipUrlOf = (id, folder) => snapshot.urlOf('zip', backup, { day: id, path: folder, zone: BROWSER_ZONE });
+const zipUrlOf = (id, folder) => snapshot.urlOf('zip', backup, { day: id, path: folder, zone: BROWSER_ZONE, system: system.value || undefined });
 
 export function start() {
   byId('opened-unlock').onclick = () => unlock.open(backup, load);
@@ -57,6 +57,10 @@ export function start() {
     typing = setTimeout(list, TYPING_MS);
   };
   order.onchange = () => showPage(0);
+  system.onchange = () => {
+    byId('opened-zip').setAttribute('href', zipUrlOf(day, path));
+    showPage(first);
+  };
   byId('opened-layout').onclick = () => {
     wantsGrid = !isGrid();
     showPage(0);
@@ -160,7 +164,7 @@ async function find(signal) {
 function rowFor(entry, whole) {
   const own = entry.day ?? day;
   const place = { bucket: backup, key: whole, url: snapshot.urlOf('file', backup, { day: own, path: whole }) };
-  return { entry, place, path: whole, day: own, kind: entry.kind, name: whole.slice(whole.lastIndexOf('/') + 1), size: entry.size ?? undefined, timeMs: Math.max(entry.time_ms, 0) };
+  return { entry, place, path: whole, day: own, kind: entry.kind, name: whole.slice(whole.lastIndexOf('/') + 1), size: entry.size ?? undefined, timeMs: entry.time_ms };
 }
 
 /** @param {import('./snapshot.js').FailedFile[]} failures */
@@ -204,7 +208,7 @@ function showPage(index) {
   first = index;
   const [total, isTile] = [rows.length, isGrid()];
   const shown = /** @type {Row[]} */ (sort(rows, order.value)).slice(first, first + pageRows());
-  render(byId('opened-rows'), [shown, isTile, isSearch(), isComplete], () => shown.map((row) => rowOf(row, isTile)));
+  render(byId('opened-rows'), [shown, isTile, isSearch(), isComplete, system.value], () => shown.map((row) => rowOf(row, isTile)));
   byId('opened-table').hidden = total === 0;
   byId('opened-table').className = `files ${isTile ? 'tiles' : 'lines'}`;
   byId('opened-layout').hidden = isSearch();

@@ -51,7 +51,7 @@ export async function send({ bucket, key, mayReplace }, file, signal, onSent, on
     const page = mayReplace ? null : await call('list_objects', { bucket, prefix: key, delimiter: '', limit: 1, degraded: true }).catch(() => null);
     const found = page?.objects.find((/** @type {any} */ it) => it.key === key);
     // With this size and date, it is the result of an own attempt.
-    if (found && (found.size !== file.size || found.modified_ms !== Math.max(0, file.lastModified))) taken.abort();
+    if (found && (found.size !== file.size || (found.early_ms ?? found.modified_ms) !== file.lastModified)) taken.abort();
   };
   for (let attempt = 1; !signal.aborted; attempt += 1) {
     await checkName();

@@ -31,7 +31,7 @@ export async function showVersions(backup, days, path) {
   /** @type {(version: {day: string, first_day: string, path: string, size: number, time_ms: number}) => HTMLElement} */
   const itemOf = ({ day, first_day: firstDay, path: own, size, time_ms: timeMs }) => {
     const span = [...new Set([firstDay, day].map((id) => dateOf(days.find((it) => it.day === id))))].join(' to ');
-    return make('li', {}, make('div', {}, make('b', {}, span), make('p', { class: 'quiet' }, `${bytes(size)}${timeMs > 0 ? ` · changed ${minute(timeMs)}` : ''}${own === path ? '' : ` · ${keyText(own, 60)}`}`)),
+    return make('li', {}, make('div', {}, make('b', {}, span), make('p', { class: 'quiet' }, `${bytes(size)}${timeMs ? ` · changed ${minute(timeMs)}` : ''}${own === path ? '' : ` · ${keyText(own, 60)}`}`)),
       make('a', { href: snapshot.urlOf('file', backup, { day, path: own, download: '' }), download: '', 'aria-label': `Download the version of ${span}` }, 'Download'));
   };
   try {
