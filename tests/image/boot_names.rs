@@ -1,8 +1,9 @@
 //! A file that the owner has clearly meant for the board is used, or the boot report names it.
 
 use std::fs;
+use std::process::Command;
 
-use crate::chroot::Root;
+use crate::chroot::{Root, output};
 
 const SETTINGS: &str = include_str!("../../board/common/boot/roundel.toml");
 const WIFI: &str = include_str!("../../board/common/boot/wifi.conf");
@@ -137,4 +138,19 @@ fn wpa_supplicant_file_of_a_tutorial_is_used() {
     assert_eq!(boot(&root), Default::default());
     let expected = "country=DE\nnetwork={\n  ssid=\"My Net\"\n  psk=\"open sesame\"\n}\n";
     assert_eq!(root.read("run/wifi/custom.conf"), expected);
+}
+
+#[test]
+fn erasing_the_board_removes_a_key_of_any_name() {
+    let key = key("5a");
+    let names = ["cluster (1).key", "cluster.key.old", "owner-code.txt"];
+    let root = flashed(&names.map(|name| (name, &*key)));
+    root.write("dev/zero", [0; 100]);
+    let script = ". /lib/roundel/medium-erase.sh; erase_boot_files";
+    let mut chroot = Command::new("chroot");
+    output(chroot.arg(root.path("")).args(["/bin/sh", "-c", script]));
+    for name in names {
+        assert!(!root.path(&format!("boot/{name}")).exists(), "{name}");
+    }
+    assert_eq!(root.read("boot/README.txt"), README);
 }

@@ -292,13 +292,13 @@ chosen_folder_is_backed_up_or_refused() {
     if grep /junk listed; then return 1; fi
     job restore Pictures
     restored=$(echo "$HOME"/restored-*)
-    printf '%s\n' "$HOME" "$restored" >"$backup/folders"
+    printf '%s\n' "$HOME" "$kept" "$restored" >"$backup/folders"
     job_fails now
     has printed "^$restored"
     has printed 'LACKS A FOLDER.*CACHEDIR.TAG'
     reported state=incomplete "missing=$restored"
-    "$ROUNDEL" status >status || :
-    has status 'A folder is left out'
+    "$ROUNDEL" status >shown || :
+    has shown 'A folder is left out'
     echo y | job repair
     reported state=good
     if grep restored- report "$backup/folders"; then return 1; fi
