@@ -92,6 +92,8 @@ fn assert_loss_is_noticed_without_a_report(root: &Path) {
 fn restore_from_sheet(browser: &Browser, root: &Path, password: &str, disk: &Path) {
     browser.click("[aria-label='Recovery sheet']");
     browser.wait_for_text("#sheet[open]", "Password of the backup");
+    browser.click("#sheet-recovery button");
+    browser.wait_for_text("#sheet-recovery", "AWS_ACCESS_KEY_ID");
     assert_eq!(browser.run_async(AXE_VIOLATIONS), json!([]));
     browser.devtools("Emulation.setEmulatedMedia", json!({"media": "print"}));
     browser.capture_page("start-sheet", None);
@@ -233,22 +235,20 @@ fn back_up_a_phone(browser: &Browser, root: &Path) -> String {
 
 /// The exposed key of a phone is revoked once it has a new one, which *Retire* then ends.
 fn replace_the_key_of_a_phone_and_retire_it(browser: &Browser, root: &Path, old: &str) {
-    browser.click("[aria-label='Replace the key: phone']");
+    let phone = old.rsplit('/').nth(1).unwrap();
+    browser.click(&format!("[aria-label='Replace the key: {phone}']"));
     crate::file::answer(browser, "What writes this backup?", "#sure-go");
     browser.wait_for_text("#form[open]", "phone");
     browser.click("#form-go");
     let new = upload_command(browser);
     run(root, &format!("{new}b.jpg"));
-    crate::site::choose(browser, "Revoke the old key: phone");
+    crate::site::choose(browser, &format!("Revoke the old key: {phone}"));
     crate::file::answer(browser, "already gets uploads", "#sure-go");
     browser.wait_for_text("#verdict", "Healthy");
     run(root, &format!("{new}c.jpg; ! {old}c.jpg"));
-    browser.click("[aria-label='Retire…: phone']");
+    browser.click("[aria-label^='Retire…: phone']");
     crate::file::answer(browser, "is kept", "#sure-go");
-    browser.wait(
-        "its end",
-        "!document.querySelector('[aria-label=\"Retire…: phone\"]')",
-    );
+    browser.wait_for_text("#computer-rows li:last-child", "Retired");
     run(root, &format!("! {new}d.jpg"));
 }
 

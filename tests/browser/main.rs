@@ -27,6 +27,7 @@ mod message;
 mod name;
 mod opened;
 mod owner;
+mod phone;
 mod photo;
 mod process;
 mod remote;

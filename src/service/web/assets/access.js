@@ -200,6 +200,15 @@ async function replaceKey(old) {
 }
 
 /**
+ * Returns whether a bucket exists and is not empty.
+ * @param {string} bucket
+ */
+export async function holdsFiles(bucket) {
+  const { buckets } = await call('list_objects', {});
+  return buckets.some((/** @type {{name: string}} */ it) => it.name === bucket) && (await call('list_objects', { bucket, delimiter: '', limit: 1 })).objects.length > 0;
+}
+
+/**
  * Creates a key for a backup or its recovery sheet. The ring knows the keys of a job by this name.
  * @param {string} bucket
  * @param {string} scope
@@ -213,6 +222,28 @@ export async function makeBackupKey(bucket, scope) {
   for (let number = 2; taken.includes(name); number += 1) name = `${first}-${number}`;
   const { access_key, secret_key } = await call('make_s3_key', { name, scope, bucket });
   return { access_key, secret_key };
+}
+
+/**
+ * Creates a key and its bucket, and watches the bucket. If a step fails, nothing new is left behind.
+ * @template {?{access_key: string}} Key
+ * @param {string | undefined} bucket
+ * @param {string} days The value of `notify.daysField`.
+ * @param {() => Promise<Key> | Key} makeKey
+ * @returns {Promise<Key>}
+ */
+export async function provide(bucket, days, makeKey) {
+  const key = await makeKey();
+  let isCreated = false;
+  try {
+    if (bucket) isCreated = (await call('set_bucket', { bucket })).created;
+    if (bucket && days) await notify.expect(bucket, days);
+    return key;
+  } catch (error) {
+    // Nobody has seen the key's secret, and the board removes only an empty bucket.
+    await Promise.allSettled([key && call('remove_s3_key', { access_key: key.access_key }), isCreated && call('remove_bucket', { bucket })]);
+    throw error;
+  }
 }
 
 /**
@@ -241,10 +272,9 @@ export function newS3Key(proposed, proposedProgram = 'restic') {
       if (bucket && program === 'rclone' && scope === 'write' && await isRestic(bucket)) {
         throw new Failure(`${bucket} holds a restic repository, which other files could damage. Choose another bucket.`);
       }
-      if (bucket) await call('set_bucket', { bucket });
-      if (days && canWatch(values)) await notify.expect(bucket, days);
-      const hasFiles = Boolean(bucket) && (await call('list_objects', { bucket, delimiter: '', limit: 1 })).objects.length > 0;
-      const key = isKeyed ? await call('make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
+      const hasFiles = Boolean(bucket) && await holdsFiles(bucket);
+      const key = await provide(bucket, canWatch(values) ? days : '', () => (isKeyed ? call('make_s3_key', { name: name.trim(), scope, bucket }) : null))
+        ?? { access_key: 'roundel', secret_key: 'roundel' };
       reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [
         isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'This ring is open, so it needs no key of its own.',
         ...await s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope, hasFiles, program),

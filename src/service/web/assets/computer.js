@@ -4,12 +4,12 @@ import { Failure, call } from './wire.js';
 import { make, say } from './word.js';
 import { button, copyable, quoted } from './dom.js';
 import { edit, reveal } from './dialog.js';
-import { listFirst } from './object.js';
 import { isRestic, wasRestic } from './repository.js';
 import { blockOf } from './restic.js';
 import { openSheet } from './sheet.js';
 import * as access from './access.js';
 import * as authority from './authority.js';
+import * as failover from './failover.js';
 import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as retention from './retention.js';
@@ -42,9 +42,6 @@ function numbering(unstarted) {
   return (name) => unstarted.find((it) => it.match(/^(.*)-\d{5}$/)?.[1] === name) ?? `${name}-${number}`;
 }
 
-/** @param {string} bucket */
-const hasFiles = async (bucket) => (await listFirst({ bucket, key: '' }, 1)).objects.length > 0;
-
 /** Returns the hosts at which a job looks for the ring. */
 async function addresses() {
   const [{ cluster }, { name }] = await Promise.all([call('get_cluster_state', {}), call('get_failover', {})]);
@@ -54,8 +51,8 @@ async function addresses() {
 
 /** @param {string} [proposed] The bucket of an earlier attempt. */
 export async function backUp(proposed) {
-  const [all] = await Promise.all([inventory.list(), retention.load(), notify.load()]);
-  const backups = all.filter((it) => it.state !== 'copy' && (it.kind !== 'files' || !it.files));
+  const [all] = await Promise.all([inventory.list(), retention.load(), notify.load(), failover.load()]);
+  const backups = all.filter((it) => it.state !== 'copy' && (it.kind !== 'files' || !(it.files || it.fault)));
   const known = [...new Set([...proposed ? [proposed] : [], ...backups.map((it) => it.bucket)])];
   const unstarted = backups.filter((it) => it.kind === 'files').map((it) => it.bucket);
   const options = [...known.map((it) => [it, unstarted.includes(it) ? `${it} (not started)` : it]), [ANOTHER, 'Another one']];
@@ -74,16 +71,17 @@ export async function backUp(proposed) {
     async submit(values) {
       const [{ system, folder, days }, bucket] = [values, isNew(values) ? values.bucket : values.computer];
       if (/\p{Cc}/u.test(folder)) throw new Failure('A tab or another control character cannot be pasted into a terminal. Choose the folder above this one.');
-      await call('set_bucket', { bucket });
-      const exists = await isRestic(bucket);
+      const hasFiles = await access.holdsFiles(bucket);
+      const exists = hasFiles && await isRestic(bucket);
       // A new repository in this bucket would hide the old one, and an undo would then mix the two.
       if (!exists && retention.of(bucket) && await wasRestic(bucket)) throw new Failure(`The files of ${bucket} were removed, but its trash has them. Under Files, open it and choose Undo damage. To start anew instead, choose Another one.`);
-      if (!exists && await hasFiles(bucket)) throw new Failure(`${bucket} holds other files. Choose another name.`);
+      if (!exists && hasFiles) throw new Failure(`${bucket} holds other files. Choose another name.`);
       // A backup that was retired, or has come from another ring, is no longer watched.
       const isResumed = backups.some((it) => it.bucket === bucket && ['stopped', 'retired'].includes(it.state));
-      if (!notify.expectationOf(bucket) && (isNew(values) ? days : isResumed)) await notify.expect(bucket, days || String(DAYS));
-      const plan = { system, bucket, folder: folder.trim(), exists: exists ? 'yes' : '', ...await access.makeBackupKey(bucket, 'write'), addresses: await addresses(),
-        authority: (await authority.fetchFor(access.host())).pem.trim() };
+      const isWatched = !notify.expectationOf(bucket) && (isNew(values) ? days : isResumed);
+      const ring = { addresses: await addresses(), authority: (await authority.fetchFor(access.host())).pem.trim() };
+      const key = await access.provide(bucket, isWatched ? days || String(DAYS) : '', () => access.makeBackupKey(bucket, 'write'));
+      const plan = { system, bucket, folder: folder.trim(), exists: exists ? 'yes' : '', ...key, ...ring };
       showBlock(plan, await blockOf(plan));
     },
   });

@@ -31,14 +31,14 @@ const CURRENT_JOB = 4;
 const NOTES = {
   stopped: 'The ring does not have this backup’s S3 key. Set it up again, or retire it if it is no longer needed. What was backed up is kept. If its program has a new key already, this ends when that uploads something new.',
   refused: 'The ring refuses this backup’s program. The Overview says why.',
-  retired: 'No computer is backed up here any more, and you are not warned of that. What was backed up is kept.',
+  retired: 'Nothing is backed up here any more, and you are not warned of that. What was backed up is kept.',
   copy: 'This is the off-site copy of another ring’s backup. That ring looks after it.',
 };
 
 export function start() {
   byId('file-connect').onclick = () => access.newS3Key('backup');
   byId('file-computer').onclick = () => attempt('Back up this computer', () => computer.backUp());
-  byId('file-phone').onclick = () => drive.backUpPhone();
+  byId('file-phone').onclick = () => attempt('Back up a phone', () => drive.backUpPhone());
   setInterval(() => router.isShown('backups') && !router.subpath() && load(), REFRESH_MS);
 }
 
@@ -110,6 +110,7 @@ function stepsOf(backup) {
   if (state === 'stopped') return [[...reading, again, end], again[0]];
   /** @type {Step} */
   const watch = ['Warning…', (bucket) => notify.askForDays(bucket, load)];
+  if (backup.fault?.state === 'bucket_removed') return [[['Repair', repair], end], 'Repair'];
   const isExposed = keys.some((it) => it.in_use && it.exposed);
   const isReplaced = inventory.replacedKeysOf(backup).length > 0;
   const word = isReplaced ? 'Revoke the old key' : isExposed ? 'Replace the key' : hasOldJob(backup) ? 'Renew' : job ? 'Add a folder' : kind === 'job' ? again[0] : isRestic ? 'Renew' : files ? 'New password' : 'Show the steps again';
@@ -189,6 +190,11 @@ async function restore(bucket) {
 export async function repair(bucket) {
   const { job, fault, kind } = await inventory.find(bucket).catch(() => null) ?? {};
   const again = button('Set it up again', () => { byId('notice-close').click(); attempt('Set it up again', () => renew(bucket)); });
+  if (fault?.state === 'bucket_removed') {
+    reveal(`Repair ${bucket}`, [`Its bucket was removed. While the trash has its files, Files lists ${bucket} as Removed: open it there, and bring them back.`,
+      'Otherwise set it up again, which starts anew. If you no longer need this backup, retire it.', again]);
+    return;
+  }
   if (!job) {
     reveal(`Repair ${bucket}`, [kind === 'job' && fault ? `Its files were removed or overwritten. Bring them back under Files: open ${bucket}, and choose Undo damage. If it has no trash, set it up again, which starts anew.`
       : 'Switch that computer or phone on, connect it to your home network, and run its backup program. If this page has set the backup up, you can do that again.', again]);

@@ -2,9 +2,10 @@
 
 import { call } from './wire.js';
 import { make, say } from './word.js';
-import { byId, quoted, report } from './dom.js';
+import { button, byId, quoted, report } from './dom.js';
 import { assignments } from './restic.js';
 import * as access from './access.js';
+import * as failover from './failover.js';
 import * as inventory from './inventory.js';
 
 /** The daily job leaves out a folder that has a file with this name and this text. */
@@ -12,12 +13,14 @@ const [TAG, SIGNATURE] = ['restored/CACHEDIR.TAG', 'Signature: 8a477f597d28d1727
 const [MARK_SH, MARK_PS] = [`mkdir -p restored; echo '${SIGNATURE}' >${TAG}`, `New-Item -Force ${TAG} -Value '${SIGNATURE}'`];
 
 const RESTIC = 'restic --cacert roundel-ca.crt';
+const RESTORE = '--no-lock restore latest --target restored';
 export const MOUNT = 'sudo mount -o ro /dev/sdb1 /mnt';
 
 /**
  * @typedef {object} Sheet
  * @property {string} title
  * @property {Node[]} parts
+ * @property {() => Promise<unknown>} [complete] Adds what only a printed sheet needs.
  * @property {{task: string, answer: string, revokes?: boolean, confirm: () => Promise<unknown>}} [question] Unless she has confirmed it.
  */
 
@@ -46,15 +49,30 @@ async function confirmSheet(bucket, backup) {
 
 /** @param {string} bucket */
 export async function openSheet(bucket) {
-  const [backup, known] = [await inventory.find(bucket), readers.get(bucket)];
-  const key = known && backup?.keys.some((it) => it.access_key === known.access_key && !it.exposed) ? known : await access.makeBackupKey(bucket, 'read');
-  readers.set(bucket, key);
+  const [[backup], known] = [await Promise.all([inventory.find(bucket), failover.load()]), readers.get(bucket)];
+  const recovery = make('div', { id: 'sheet-recovery' }, paragraph('The commands for that need a key that can only read this backup. Print adds one, which stays valid until you revoke it under Access.'),
+    button('Add a key now', () => addKey(), null, 'Add a key now'));
+  /** @param {{access_key: string, secret_key: string}} key */
+  const showKey = (key) => {
+    readers.set(bucket, key);
+    recovery.replaceChildren(...recoveryOf({ AWS_ACCESS_KEY_ID: key.access_key, AWS_SECRET_ACCESS_KEY: key.secret_key, RESTIC_REPOSITORY: `s3:https://${access.host()}/${bucket}` }));
+  };
+  /** @type {Promise<unknown> | undefined} A sheet that is only read makes no key, and one that is printed twice makes one. */
+  let adding = known && backup?.keys.some((it) => it.access_key === known.access_key && !it.exposed) ? Promise.resolve(showKey(known)) : undefined;
+  const addKey = () => {
+    adding ??= access.makeBackupKey(bucket, 'read').then(showKey, (error) => {
+      adding = undefined;
+      report('sheet-fault', `This sheet has no key: ${error.message}`);
+    });
+    return adding;
+  };
   const revokes = exposedSheetKeys(backup).length > 0;
   // During the set-up, the job has not reported yet.
   const isDue = backup && (backup.needs_sheet || revokes || (!backup.job && backup.state === 'waiting'));
   showSheet({
     title: `Recovery sheet: ${bucket}`,
-    parts: partsOf(bucket, backup, { AWS_ACCESS_KEY_ID: key.access_key, AWS_SECRET_ACCESS_KEY: key.secret_key, RESTIC_REPOSITORY: `s3:https://${access.host()}/${bucket}` }),
+    parts: partsOf(bucket, backup, recovery),
+    complete: addKey,
     question: isDue ? { task: 'Print or copy this sheet, write the password on it, and put it away. You are reminded until you confirm that.',
       answer: 'I have the sheet, with the password', revokes, confirm: () => confirmSheet(bucket, backup) } : undefined,
   });
@@ -63,10 +81,9 @@ export async function openSheet(bucket) {
 /**
  * @param {string} bucket
  * @param {import('./inventory.js').Backup | undefined} backup
- * @param {Record<string, string>} variables
+ * @param {HTMLElement} recovery The steps without the page.
  */
-function partsOf(bucket, backup, variables) {
-  const restore = '--no-lock restore latest --target restored';
+function partsOf(bucket, backup, recovery) {
   return [
     paragraph(`Keep this sheet safe, and away from the computer. ${madeOn()}`),
     ...backup?.job?.folders.length ? [make('p', {}, `The backup has ${backup.job.folders.join(', ')}${backup.computer ? ` of the computer ${backup.computer}` : ''}.`)] : [],
@@ -81,21 +98,30 @@ function partsOf(bucket, backup, variables) {
     make('div', { id: 'sheet-commands' },
       paragraph(`The computer keeps the password in \`roundel/backups/${backup?.state === 'copy' ? 'NAME' : bucket}/password\`, below \`~/.config\` or \`%LOCALAPPDATA%\`.`),
       make('h3', {}, 'If the page cannot open it'),
-      paragraph('Install restic (restic.net) on a computer that has room for the whole backup. On the page, get the Certificate authority under Access. In the folder of that file, on Linux or macOS, type:'),
-      commands(...assignments('linux', variables), MARK_SH, `${RESTIC} ${restore}`),
-      paragraph('On Windows, in PowerShell. There the program may be called `restic_VERSION_windows_amd64.exe`, and an error about a timestamp does no harm:'),
-      commands(...assignments('windows', variables), MARK_PS, `${RESTIC} ${restore}`),
-      paragraph('Your files appear in the folder `restored`, which is not backed up. Move what you need out of it, but not `CACHEDIR.TAG`, and then delete it: another restore overwrites it. For an earlier day, or if files are missing, run `restic --cacert roundel-ca.crt --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, get a new sheet under Backups.'),
+      recovery,
       make('h3', {}, 'If only a disk is left'),
       paragraph(`Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. ${backup?.off_site.length ? `On the disk of the off-site copy, the backup has your ring’s name before its own, as in \`home.${bucket}\`. ` : ''}\`lsblk\` shows its largest partition, here \`sdb1\`:`),
-      commands(MOUNT, `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', MARK_SH, `restic -r saved/files/${bucket} ${restore}`))];
+      commands(MOUNT, `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', MARK_SH, `restic -r saved/files/${bucket} ${RESTORE}`))];
+}
+
+/**
+ * Returns the steps that restore a backup with restic alone.
+ * @param {Record<string, string>} variables
+ */
+function recoveryOf(variables) {
+  return [
+    paragraph('Install restic (restic.net) on a computer that has room for the whole backup. On the page, get the Certificate authority under Access. In the folder of that file, on Linux or macOS, type:'),
+    commands(...assignments('linux', variables), MARK_SH, `${RESTIC} ${RESTORE}`),
+    paragraph('On Windows, in PowerShell. There the program may be called `restic_VERSION_windows_amd64.exe`, and an error about a timestamp does no harm:'),
+    commands(...assignments('windows', variables), MARK_PS, `${RESTIC} ${RESTORE}`),
+    paragraph('Your files appear in the folder `restored`, which is not backed up. Move what you need out of it, but not `CACHEDIR.TAG`, and then delete it: another restore overwrites it. For an earlier day, or if files are missing, run `restic --cacert roundel-ca.crt --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, get a new sheet under Backups.')];
 }
 
 /**
  * Shows a sheet. It leaves the document when the dialog closes.
  * @param {Sheet} sheet
  */
-export function showSheet({ title, parts, question }) {
+export function showSheet({ title, parts, question, complete }) {
   const dialog = /** @type {HTMLDialogElement} */ (byId('sheet'));
   say(byId('sheet-title'), title);
   byId('sheet-texts').replaceChildren(...parts);
@@ -105,7 +131,10 @@ export function showSheet({ title, parts, question }) {
   report('sheet-fault', '');
   byId('sheet-revokes').hidden = !question?.revokes;
   byId('sheet-confirm').onclick = () => question?.confirm().then(() => dialog.close(), (error) => report('sheet-fault', error.message));
-  byId('sheet-print').onclick = () => print();
+  byId('sheet-print').onclick = async () => {
+    await complete?.();
+    print();
+  };
   byId('sheet-close').onclick = () => dialog.close();
   dialog.onclose = () => byId('sheet-texts').replaceChildren();
   dialog.showModal();
