@@ -274,6 +274,9 @@ fn download_photo(browser: &Browser, root: &Path, key: &str) -> Vec<u8> {
     browser.click("#opened-search");
     let name = format!("{FILE_NAME}-7");
     browser.fill("#opened-search", &name);
+    // The results replace the rows, which closes their menus.
+    browser.wait_for_text("#opened-crumbs", "Found on all days");
+    browser.wait_for_text("#opened-range", "item");
     browser.click(&format!("[aria-label='Actions for {name}']"));
     browser.capture_viewport("fire-photos");
     browser.click(&format!("#opened-rows a[aria-label='Download {name}']"));
