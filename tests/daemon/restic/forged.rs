@@ -108,6 +108,8 @@ fn backup_of_windows_begins_in_the_home_and_a_file_over_4_gib_has_ranges() {
             let listed = home.sh(
                 "get zip $(day) zone=Europe/Berlin | cp --sparse=always /dev/stdin all.zip
                 python3 -m zipfile -t all.zip; python3 -m zipfile -l all.zip
+                python3 -c 'import sys, zipfile; large = zipfile.ZipFile(sys.argv[1]).infolist()[3:]
+assert [it.extra[0] for it in large] == [1, 1]' all.zip
                 unzip -tq all.zip; cat all.zip | bsdtar -xOf - | wc -c | grep -x 4303355910
                 java $TESTS/StreamReader.java all.zip | wc -l | grep -x 5",
             );

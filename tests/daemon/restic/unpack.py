@@ -134,6 +134,7 @@ def check_for_windows(archive: str, streamed: Files, source: Files) -> Files:
             files[it.filename] = file._replace(is_link=it.external_attr >> 28 == 0o12)
             local = max(time.localtime(file.seconds)[:6], (1980, 1, 1, 0, 0, 0))
             assert it.date_time == (*local[:5], local[5] & ~1), (it, local)
+    assert {"WHAT NOW%3F.TXT", "_AUX.C", "LAST%2E", "A%3AB", "A%3AB (2)"} <= spellings.keys()
     assert sorted(files.values()) == sorted(source.values())
     valid = [it for it in source if not re.search(r"(?i)plain|\udce9", it)]
     valid = [it for it in valid if not any(map(INVALID.search, it.split("/")))]
