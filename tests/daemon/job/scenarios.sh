@@ -299,6 +299,11 @@ chosen_folder_is_backed_up_or_refused() {
     reported state=incomplete "missing=$restored"
     "$ROUNDEL" status >shown || :
     has shown 'A folder is left out'
+    # A chosen folder within it does not hide that.
+    printf '%s\n' "$HOME" "$kept" "$restored" "$restored$HOME/Pictures" >"$backup/folders"
+    job_fails now
+    reported state=incomplete "missing=$restored"
+    printf '%s\n' "$HOME" "$kept" "$restored" >"$backup/folders"
     echo y | job repair
     reported state=good
     if grep restored- report "$backup/folders"; then return 1; fi

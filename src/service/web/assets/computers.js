@@ -86,7 +86,7 @@ function factsOf(backup) {
   /** @type {[number, string][]} */
   const counts = [[job.unreadable_folders, 'unreadable folder'], [job.unreadable_files, 'locked file'], [job.linked_folders, 'linked folder']];
   const left = [...job.missing_folders, ...counts.filter(([number]) => number > 0).map(([number, noun]) => many(number, noun))];
-  return { ...common, Folders: job.folders.join(', '), 'Left out': left.join(', ') || 'Nothing', 'Last check': job.verified_ms ? ago(job.verified_ms) : 'None passed', ...warning };
+  return { ...common, Folders: job.folders.join(', '), 'Left out': left.join(', ') || 'Only caches and the trash', 'Last check': job.verified_ms ? ago(job.verified_ms) : 'None passed', ...warning };
 }
 
 /** @type {(backup: Backup) => boolean} */

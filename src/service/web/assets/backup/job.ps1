@@ -285,7 +285,8 @@ function Verify {
 
 # restic leaves out tagged caches and files in the cloud without an error. It cannot list a network share alone.
 function GaveFiles([string]$id, [string]$path) {
-    if ($path -match '^\\\\') { return -not [IO.File]::Exists("$path/CACHEDIR.TAG") }
+    if ([IO.File]::Exists("$path/CACHEDIR.TAG")) { return $false }
+    if ($path -match '^\\\\') { return $true }
     if (Restic --no-lock ls --json --recursive $id (InSnapshot $path) | Where-Object { $_ -match '"type":"file"' -and $_ -notmatch '"name":"(CACHEDIR.TAG|desktop.ini|Thumbs.db)"' } | Select-Object -First 1) { return $true }
     if ($LASTEXITCODE) { Finish failed 'The backup could not be checked.' }
 }

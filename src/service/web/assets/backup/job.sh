@@ -258,7 +258,7 @@ check_hidden() {
 
 # Prints the paths in `folders`, whichever editor has saved it.
 read_folders() {
-    LC_ALL=C sed "s/^$(printf '\357\273\277')//; s/$(printf '\r')\$//" folders | grep -a . | while IFS= read -r it; do
+    LC_ALL=C sed "s/^$(printf '\357\273\277')//; s/$(printf '\r')\$//" folders 2>/dev/null | grep -a . | while IFS= read -r it; do
         [ -d "$it" ] || it=$(printf '%s\n' "$it" | LC_ALL=C sed 's/^[[:space:]"]*//; s/[[:space:]"]*$//; s/^[$]HOME/~/')
         case $it in '' | '#'*) continue ;; /*) ;; \~ | \~/*) it=$HOME${it#?} ;; *) it=$HOME/$it ;; esac
         printf '%s\n' "$it"
@@ -411,10 +411,10 @@ load_baseline() {
     for name in good_s snapshot bytes files; do sed -n "s/^$name=//p" earlier >$name; done
 }
 
-# restic leaves out tagged caches and files in the cloud without an error.
+# restic leaves out tagged caches and files in the cloud without an error. A chosen subfolder proves nothing for a tagged one.
 judge_chosen() {
     while IFS= read -r it; do
-        case $(list "$(summary snapshot_id)" "$(absolute "$it")/" | grep -avE '"name":"(CACHEDIR.TAG|.DS_Store|desktop.ini)"' | grep -aEm 1 '"type":"file"|^failed') in
+        case $(grep -qs '^Signature: 8a477f59' "$it/CACHEDIR.TAG" || list "$(summary snapshot_id)" "$(absolute "$it")/" | grep -avE '"name":"(CACHEDIR.TAG|.DS_Store|desktop.ini)"' | grep -aEm 1 '"type":"file"|^failed') in
         '') printf '%s\n' "$it" >>missing ;;
         failed) finish failed 'The backup could not be checked.' ;;
         esac
