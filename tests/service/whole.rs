@@ -300,6 +300,8 @@ async fn attack_and_burn(mut source: Source) {
         it["held_parts"] == json!(["photos"]) && it["lacking"] == 0 && it["running"] == false
     };
     site(HOME, "the hold", |it| is_held(&it["remote_ring_copy"])).await;
+    // A board without the link learns of it within 15 s.
+    pause(20_000..20_001).await;
     assert_eq!(codes(HOME).await, ["site_copy_held"]);
     boards(HOME).into_iter().for_each(|it| it.kill());
     restore(&originals, &source.key).await;

@@ -16,6 +16,7 @@ use roundel_base::id::Id;
 use roundel_base::object::BucketName;
 use roundel_base::program::{Kind, Program, Slot};
 use roundel_base::site::{RATE_KIB_DEFAULT, Share, SiteName};
+use roundel_offsite::ContentId;
 use roundel_service::Failure;
 use roundel_service::front::site::Membership;
 use roundel_service::method::Args;
@@ -40,6 +41,10 @@ pub struct Site {
     /// Set while the site may copy the whole ring.
     #[serde(default)]
     pub(super) sharing: Option<Sharing>,
+    /// The id of the key that the owner has on paper. Boards rewrite the [`Offer`], which could
+    /// undo her confirmation there.
+    #[serde(default)]
+    pub(super) sheet: Option<ContentId>,
     /// A random number, which the owner's *Copy now* replaces.
     #[serde(default)]
     pub(super) requested: u64,
@@ -114,6 +119,7 @@ impl Site {
             allow: None,
             shares: Vec::new(),
             sharing: None,
+            sheet: None,
             requested: 0,
             has_rate: false,
             rate_kib: RATE_KIB_DEFAULT,

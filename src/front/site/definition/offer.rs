@@ -17,8 +17,6 @@ pub(crate) struct Offer {
     /// The parts that the keeper had from 0.2.0. They go on as they are, until it can store them
     /// encrypted and the owner can open that.
     pub(crate) readable: Vec<Share>,
-    /// The owner has the key on paper.
-    pub(crate) has_sheet: bool,
     /// The owner has shown that she knows her password.
     pub(crate) has_logged_in: bool,
     /// What was left out when the sharing ended.
@@ -32,14 +30,18 @@ impl Offer {
             key,
             plain_files: None,
             readable: Vec::new(),
-            has_sheet: false,
             has_logged_in: false,
             left_out: Vec::new(),
         }
     }
 
-    pub(crate) fn can_be_opened(&self) -> bool {
-        self.has_sheet || self.has_logged_in
+    /// Returns whether the owner has this key on paper.
+    pub(crate) fn has_sheet(&self, site: &Site) -> bool {
+        site.sheet == Some(self.key.id())
+    }
+
+    pub(crate) fn can_be_opened(&self, site: &Site) -> bool {
+        self.has_sheet(site) || self.has_logged_in
     }
 }
 

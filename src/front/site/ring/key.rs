@@ -137,7 +137,7 @@ impl Sites<'_> {
         if !sites.offers.contains_key(&site.name) {
             offer.readable.clone_from(&plain);
         }
-        if keeper.can_encrypt() && keeper.keeps_ring() && offer.can_be_opened() {
+        if keeper.can_encrypt() && keeper.keeps_ring() && offer.can_be_opened(&site) {
             offer.readable.clear();
         }
         let may_have_plain = matches!(offer.plain_files, None | Some(PlainFiles::Present));
@@ -236,10 +236,21 @@ impl Sites<'_> {
         if known.is_none_or(|it| it.key != key) {
             let newest = files.0.iter().rfind(|it| it.key_id() == key.id());
             offer.plain_files = newest.map(|it| it.plain_files(&key));
-            (offer.key, offer.has_sheet) = (key, false);
+            offer.key = key;
         }
-        offer.has_sheet |= has_sheet;
-        self.store_offer(offer, context).await?;
+        let sheet = has_sheet.then(|| offer.key.id()).or(site.sheet);
+        let confirmed = self.site_change(
+            &Site {
+                sheet,
+                ..site.clone()
+            },
+            context,
+        )?;
+        let changes = self
+            .offer_change(offer, context)?
+            .into_iter()
+            .chain([confirmed]);
+        self.service.define(changes.collect(), context).await?;
         Ok(json!({"site": name}))
     }
 

@@ -168,11 +168,8 @@ impl Sites<'_> {
             });
         }
         if flag(args, "has_sheet")? {
-            let offer = changed.map_or_else(|| self.known_offer(site), Ok)?;
-            changed = Some(Offer {
-                has_sheet: true,
-                ..offer
-            });
+            let offer = changed.clone().map_or_else(|| self.known_offer(site), Ok)?;
+            site.sheet = Some(offer.key.id());
         }
         if let Some(names) = texts(args, "leave_out", BUCKETS_MAX)? {
             self.set_left_out(site, names).await?;

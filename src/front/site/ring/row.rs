@@ -126,7 +126,7 @@ impl SiteView<'_> {
             })
         };
         [
-            offer.is_some_and(|it| it.has_sheet),
+            offer.is_some_and(|it| it.has_sheet(self.site)),
             self.keeper().zip(wrapped).is_some_and(is_kept),
         ]
     }
@@ -159,7 +159,7 @@ impl SiteView<'_> {
             .filter(|_| self.site.sharing.is_some())?;
         let offer = self.sites.offers.get(&self.site.name);
         let waits = hello.keeps_ring()
-            && offer.is_some_and(|it| !it.readable.is_empty() && !it.can_be_opened());
+            && offer.is_some_and(|it| !it.readable.is_empty() && !it.can_be_opened(self.site));
         (waits || !hello.can_encrypt()).then_some(!hello.can_encrypt())
     }
 
