@@ -82,7 +82,10 @@ export function start(onChange) {
 /** Asks the board who the reader is; a board that does not answer leaves things as they were. */
 export async function look() {
   try {
-    take(await ask('session'));
+    const [before, answer] = [session, await ask('session')];
+    // An answer from before a login must not replace the one after it.
+    if (session === before) take(answer);
+    else await look();
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
   }
