@@ -35,9 +35,9 @@ const BLOCK_HEADER_BYTES: u64 = 5;
 /// The computer that will unpack an archive.
 #[derive(Clone, Debug)]
 pub struct Recipient {
-    /// It decides which names are valid.
+    /// The recipient's operating system, which determines the valid file names.
     pub system: System,
-    /// Its time zone. The basic date of an entry is a local time.
+    /// The recipient's time zone. The basic date of an entry is a local time.
     pub zone: String,
 }
 

@@ -45,9 +45,9 @@ pub(super) struct Record {
     pub(super) local_time: WallTime,
 }
 
-/// What is known of an entry once its content is written.
+/// The records of an entry that need the checksum of its content.
 pub(super) struct Ending {
-    /// It follows the content. A folder has none.
+    /// The data descriptor, which follows the content. Empty for a folder.
     pub(super) descriptor: Vec<u8>,
     pub(super) directory_record: Vec<u8>,
     pub(super) next_offset: u64,
