@@ -7,7 +7,8 @@ import socket
 import ssl
 import struct
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple, Protocol
+from functools import cached_property
+from typing import Any, BinaryIO, NamedTuple, Protocol
 from urllib.parse import quote
 
 import lz4.block  # type: ignore[import-untyped]
@@ -130,8 +131,15 @@ class Frames:
         self.version = version
         self.identity = Identity()
         self.compressed_answers = 0
-        self.socket = board.connect()
-        self.reader = self.socket.makefile("rb")
+
+    @cached_property
+    def socket(self) -> socket.socket:
+        """Connects at the first use, because a board waits only 5 s for the first frame."""
+        return self.board.connect()
+
+    @cached_property
+    def reader(self) -> BinaryIO:
+        return self.socket.makefile("rb")
 
     def close(self) -> None:
         self.reader.close()
@@ -167,7 +175,8 @@ class Frames:
     def send(self, kind: int, text: bytes) -> None:
         if self.version == 2:
             text = compress(text) if kind == BATCH else b"\0" + text
-        self.socket.sendall(frame(self.version, kind, text))
+        framed = frame(self.version, kind, text)
+        self.socket.sendall(framed)
 
     def ask(self, kind: int, message: Mapping[str, object]) -> str:
         token = {"token": self.board.token} if self.board.token else {}
