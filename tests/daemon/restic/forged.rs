@@ -188,13 +188,19 @@ print([it for it in zipfile.ZipFile("all.zip").namelist() if not it.startswith("
 #[test]
 fn costly_key_and_short_memory_are_refused_at_once() {
     with_home(1, |home| {
-        home.sh("restic init; echo 'MemAvailable: 80000 kB' >meminfo
-            mount --bind meminfo /proc/meminfo");
-        home.refuses("open", "too little free memory");
+        // restic chooses the cost of a key by the speed of the machine.
+        let set_cost = |n: u32| {
+            let cost = format!(r#"s/"N":[0-9]*/"N":{n}/; s/"p":[0-9]*/"p":1/"#);
+            home.sh(&format!("sed '{cost}' key | $R cp - $(cat name)"))
+        };
         home.sh(
-            r#"umount /proc/meminfo; key=ring:laptop/keys/$(restic list keys)
-            $R cp $key key; sed 's/"N":[0-9]*/"N":1073741824/' key | $R cp - $key"#,
+            "restic init; echo ring:laptop/keys/$(restic list keys) >name; $R cp $(cat name) key
+            echo 'MemAvailable: 80000 kB' >meminfo; mount --bind meminfo /proc/meminfo",
         );
+        set_cost(1 << 16);
+        home.refuses("open", "too little free memory");
+        home.sh("umount /proc/meminfo");
+        set_cost(1 << 30);
         home.refuses("open", "use the commands on the recovery sheet");
     });
 }
