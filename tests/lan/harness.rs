@@ -30,6 +30,7 @@ fn reaches(lab: &Lab, from: usize, to: usize) -> Result<(), String> {
 
 #[test]
 fn lab_of_thirty_is_built_quickly_and_cleaned_up() {
+    roundel_test_support::load::wait_for_room();
     let start = Instant::now();
     let lab = Lab::new(ROUNDEL, "thirty", 30);
     let built = start.elapsed();

@@ -12,6 +12,7 @@
 //! | [`file_model`] | a client of files that knows what each may contain |
 //! | [`http2`] | HTTP/2, frame by frame |
 //! | [`lab`] | boards on a LAN of network namespaces, with faults |
+//! | [`load`] | delaying a test while the machine is overloaded |
 //! | [`namespace`] | isolating a test from the host's network and mounts |
 //! | [`process`] | starting, measuring and ending any child process |
 //! | [`release`] | the programs of earlier releases |
@@ -25,6 +26,7 @@ pub mod file_model;
 pub mod http2;
 pub mod inbox;
 pub mod lab;
+pub mod load;
 pub mod namespace;
 pub mod process;
 pub mod release;

@@ -21,6 +21,7 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 /// If not run as root, or if `work` panics.
 pub fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     assert_root();
+    crate::load::wait_for_room();
     let run = || {
         let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
         unshare(flags).expect("root may make namespaces");

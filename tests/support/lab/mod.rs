@@ -134,6 +134,7 @@ impl Lab {
             nix::unistd::geteuid().is_root(),
             "the LAN lab makes namespaces: run it as root"
         );
+        crate::load::wait_for_room();
         STALE_REMOVAL.call_once(netns::remove_stale);
         let number = LAB_COUNT.fetch_add(1, Ordering::Relaxed);
         let hub = netns::name(number, "hub");
