@@ -3,6 +3,7 @@
 use roundel_base::object::{
     BucketName, Checksum, ChecksumAlgorithm, Metadata, Object, ObjectName, Upload, UploadId,
 };
+use roundel_base::site::LEFT_OUT_FIELD;
 use roundel_proto::object::{Assembly, Completion, ObjectError};
 use roundel_security::hex;
 use roundel_service::file::Uploaded;
@@ -162,11 +163,17 @@ impl S3Call {
         algorithm: Option<ChecksumAlgorithm>,
     ) -> Result<Uploaded, Error> {
         let object = self.source(from).await?.object;
-        let follows = self.service.follow_left_out(from.name.bucket(), bucket);
-        if follows.await.map_err(failed)? {
-            let message = "the source is left out of the off-site copy, and a file that is copied \
-                           in parts cannot stay so; copy it with `roundel cp`, or in one request";
-            return Err(Error::new(Code::InvalidRequest, message));
+        let first = object
+            .header(LEFT_OUT_FIELD)
+            .and_then(|it| BucketName::new(it).ok());
+        for origin in first.iter().chain([from.name.bucket()]) {
+            let follows = self.service.follow_left_out(origin, bucket);
+            if follows.await.map_err(failed)? {
+                let message = "the source is left out of the off-site copy, and a file that is \
+                               copied in parts cannot stay so; copy it with `roundel cp`, or in \
+                               one request";
+                return Err(Error::new(Code::InvalidRequest, message));
+            }
         }
         let size = object.size();
         let range = from.range.clone().unwrap_or(0..size);

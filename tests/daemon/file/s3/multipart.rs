@@ -118,3 +118,45 @@ fn full_ring_names_the_bytes_of_unfinished_uploads() {
         }
     });
 }
+
+#[test]
+fn copy_from_a_bucket_that_is_left_out_is_marked_or_refused() {
+    with_board(|board| {
+        let s3 = S3Client::new(board);
+        s3.expect("200", "PUT /photos", &[], b"");
+        for line in ["PUT /box/a", "PUT /photos/first"] {
+            s3.expect("200", line, &[], b"hello");
+        }
+        let invite = serde_json::json!({"name": "aunt", "reach": "127.0.0.1:38480"});
+        board.call("invite_site", invite).unwrap();
+        let share = serde_json::json!({"name": "aunt", "share": "*", "leave_out": ["box"]});
+        board.call("set_site", share).unwrap();
+
+        let replace = "x-amz-metadata-directive: REPLACE";
+        for (from, to) in [("box/a", "b"), ("photos/b", "c")] {
+            let source = format!("x-amz-copy-source: /{from}");
+            s3.expect(
+                "200",
+                &format!("PUT /photos/{to}"),
+                &[&source, replace],
+                b"",
+            );
+            let head = s3.expect("200", &format!("HEAD /photos/{to}"), &[], b"");
+            assert_eq!(head.field("x-amz-meta-left-out-with"), "box");
+        }
+        let begun = s3.expect("200", "POST /photos/d?uploads", &[], b"");
+        let line = format!(
+            "PUT /photos/d?uploadId={}&partNumber=1",
+            element(&begun, "UploadId")
+        );
+        for from in ["box/a", "photos/b"] {
+            s3.expect(
+                "400 InvalidRequest",
+                &line,
+                &[&format!("x-amz-copy-source: /{from}")],
+                b"",
+            );
+        }
+        s3.expect("200", &line, &["x-amz-copy-source: /photos/first"], b"");
+    });
+}
