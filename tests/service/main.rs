@@ -7,6 +7,7 @@
 //! | `line` | the connections between sites, in place of `front/site/net` |
 //! | `client` | HTTP and JSON-RPC requests |
 //! | `health` | the catalogue of problems, and the readers that must agree on them |
+//! | `conversion` | plain copies that become encrypted, and a keeper that tampers |
 //! | `trash` | the trash that buckets have by default |
 //! | `council`, `watch`, `copy`, `restore`, `whole`, `first_copy`, `notify` | checked workloads |
 
@@ -17,6 +18,7 @@ mod driver;
 mod environment;
 
 mod client;
+mod conversion;
 mod copy;
 mod council;
 mod erasure;
