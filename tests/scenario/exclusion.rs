@@ -248,6 +248,19 @@ fn side_without_a_common_key_imports_that_of_the_ring_that_stays() {
 }
 
 #[test]
+fn board_without_a_common_key_that_asks_to_join_only_adds() {
+    for (count, rotates) in [(2, 1), (2, 0), (3, 2), (3, 0)] {
+        let mut world = two_rings_without_common_key(count, count - 1, rotates);
+        // It starts without its key file.
+        restart(&mut world, count - 1);
+        discover(&mut world);
+        world.request(count - 1, Call::AskIn).unwrap();
+        discover(&mut world);
+        assert_home_stays(&mut world, count - 1);
+    }
+}
+
+#[test]
 fn revocation_by_a_thief_ends_when_the_board_meets_its_ring() {
     let mut world = ring(3);
     world.partition(&[&[0], &[1, 2]]);

@@ -508,6 +508,9 @@ impl Board {
                 self.expel_board(id);
             }
         } else if is_same_ring {
+            if has_removed {
+                self.strong.retire_own_log_when_loaded(&mut self.cx);
+            }
             self.leave_side(&[]);
         } else {
             self.member.yield_cluster(&mut self.cx);

@@ -127,6 +127,8 @@ pub(super) struct Strong {
     former: Option<Id>,
     /// This board founds a ring of its own, which has no other copy of that log.
     needs_former_log: bool,
+    /// The log that is being loaded is to be retired, because this board has parted from its side.
+    has_parted: bool,
     /// The running scan for ordinary items to adopt. It may outlive the leader that started it.
     adoption_scan: Option<CallId>,
     /// Messages from this board to itself.

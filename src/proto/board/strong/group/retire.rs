@@ -252,6 +252,11 @@ impl Strong {
         true
     }
 
+    /// Like [`Strong::retire_own_log`], for a board that cannot wait before it parts.
+    pub(in crate::board) fn retire_own_log_when_loaded(&mut self, cx: &mut Context) {
+        self.has_parted = !self.retire_own_log(cx);
+    }
+
     /// Retires the log of a former identity as that of a ring of its own.
     pub(in crate::board::strong) fn retire_former_log(
         &mut self,

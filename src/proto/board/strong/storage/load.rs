@@ -196,6 +196,9 @@ impl Strong {
             self.storage.meta = Default::default();
             self.storage.save_meta(cx, StorePurpose::StrongMeta);
         }
+        if self.has_parted {
+            self.retire_own_log_when_loaded(cx);
+        }
         self.process(cx);
     }
 
