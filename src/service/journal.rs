@@ -223,7 +223,7 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
         Event::Conflict { key, .. } if key.is_own() => (
             CONFLICT,
             format!(
-                "A file in the bucket {:?} was written on both sides of a network partition; the \
+                "A file in the folder {:?} was written on both sides of a network partition; the \
                  later write was kept.",
                 object::key::rest(key, object::key::BUCKETS).unwrap_or_default()
             ),

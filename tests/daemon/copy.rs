@@ -366,7 +366,7 @@ fn forgetting_a_removed_board_ends_the_wait_for_it() {
         until_true("the wait has ended", DEADLINE, || {
             !roundel(&first, &["status"]).1.contains("no space is freed")
         });
-        expect(&first, &["status"], 0, "two replicas are left of three");
+        expect(&first, &["status"], 0, "two copies are left of three");
         expect(&first, &["nodes", "--forget", short], 3, "no board matches");
     });
 }

@@ -130,7 +130,7 @@ fn card_beside_one_disk_stops_no_backup() {
         shelf.back_up(8);
         shelf.wait_for_replicas(|[one, two, ..]| one >= 20 && two > 0);
         for at in 0..2 {
-            let status = shelf.home.wait_for_status(at, "only one replica");
+            let status = shelf.home.wait_for_status(at, "only one copy");
             assert!(status.contains("free with one replica"), "{status}");
         }
         shelf.restic(&["check", "--read-data"]);

@@ -568,7 +568,7 @@ fn lack_of_room_for_files_is_a_problem_until_there_is_room() {
         let home = fill(home);
         let filler = card.path().join("filler");
         namespace::run("fallocate", &["-l", "300M", filler.to_str().unwrap()]);
-        home.wait_for_status(1, "only one replica");
+        home.wait_for_status(1, "only one copy");
         fs::remove_file(filler).unwrap();
         wait::until_true("the problem ends", Duration::from_secs(20), || {
             home.call(1, "get_node_stats", json!({}))["problems"] == json!([])

@@ -60,7 +60,7 @@ fn full_board_that_is_left_alone_names_its_missing_files_and_the_offline_board_f
         );
         fill(&ring.cards[1]);
         ring.restart(&[1]);
-        wait_for_status(&ring.boards[1], &["New files get only one replica"]);
+        wait_for_status(&ring.boards[1], &["New files get only one copy"]);
         ring.crash(&[0]);
         wait_for_status(&ring.boards[1], &["Backups have stopped"]);
         let (_, text) = run_cli(&ring.boards[1], &["nodes", "--carry-on", "--yes"]);

@@ -43,7 +43,7 @@ fn two_rings_with_a_restic_repository_of_one_name_become_one_with_both() {
     let report = wait_status(
         &lab,
         1,
-        "a second bucket laptop, which is now called laptop-",
+        "a second folder laptop, which is now called laptop-",
     );
     let (_, renamed) = report.split_once("now called ").unwrap();
     let (renamed, _) = renamed.split_once(". ").unwrap();

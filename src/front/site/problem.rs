@@ -66,7 +66,7 @@ impl CopyName {
             ),
             CopyName::Remote(share @ Share::Bucket(bucket)) => (
                 share.to_string(),
-                format!("The copy of the bucket {bucket} at site {site}"),
+                format!("The copy of the folder {bucket} at site {site}"),
             ),
             CopyName::Remote(share) => (
                 share.to_string(),

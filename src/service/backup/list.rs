@@ -249,7 +249,7 @@ fn label(
         ) => "Incomplete",
         (State::Failed, Some(JobFault::Shrunk)) => "Much smaller than before",
         (State::Failed, Some(JobFault::Damaged)) => "Damaged",
-        (State::Failed, Some(JobFault::BucketRemoved)) => "Its bucket was removed",
+        (State::Failed, Some(JobFault::BucketRemoved)) => "Its folder was removed",
         (State::Failed, Some(JobFault::Unscheduled)) => "Does not run daily",
         (State::Failed, _) => "The last attempt failed",
         (State::Overdue, _) => "Overdue",

@@ -1,8 +1,8 @@
 //! Finds the boards that wait to be accepted or are excluded, and other rings of this cluster name.
 
-use roundel_base::activity::Admission;
 use roundel_base::activity::{Activity, ExcludedBoard, Exclusion, Wait};
-use roundel_base::call::{Call, Reply};
+use roundel_base::call::{Call, Overview, Reply};
+use roundel_base::id::Id;
 use roundel_base::keys::JoinRequestView;
 use roundel_base::outsider::OtherRing;
 
@@ -17,17 +17,19 @@ pub(super) struct Visitors {
     waiting: Vec<JoinRequestView>,
     /// The excluded boards that are running.
     excluded: Vec<ExcludedBoard>,
+    revoked: Vec<Id>,
     other_rings: Vec<OtherRing>,
 }
 
 impl Health<'_> {
     /// Fetches the lists of which the overview has counted any members.
-    pub(super) async fn list_visitors(&self, counts: Admission) {
+    pub(super) async fn list_visitors(&self, overview: &Overview) {
+        let counts = overview.admission;
         let (mut visitors, board) = (Visitors::default(), &self.service.board);
-        if counts.waiting_count > 0
+        if counts.waiting_count + overview.revoked_count > 0
             && let Ok(Reply::Keys(view)) = board.call(Call::KeyState).await
         {
-            visitors.waiting = view.asking;
+            (visitors.waiting, visitors.revoked) = (view.asking, view.revoked);
         }
         if counts.other_ring_count > 0
             && let Ok(Reply::OtherRings(listed)) = board.call(Call::OtherRings).await
@@ -71,6 +73,7 @@ pub(super) fn add_own(report: &mut Report) {
 impl Visitors {
     /// Adds the problems of the other boards. `separate` has the rings that the owner keeps apart.
     pub(super) fn add_problems(&self, report: &mut Report, separate: &[String]) {
+        report.revoked.clone_from(&self.revoked);
         for it in &self.excluded {
             let board = Board::new(it.id, it.name.as_ref().map(|it| it.as_str()));
             match it.exclusion {

@@ -89,6 +89,7 @@ fn complete(problem: Problem, report: &Report, clock: Clock<'_>) -> Problem {
             }),
             is_awaited: report.room.awaited().iter().any(|it| board.is(&it.0)),
             has_successor: members().any(|it| it.alive && it.standing == Standing::Joining),
+            is_revoked: report.revoked.iter().any(|it| board.is(it)),
             board,
         }
         .into(),

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use roundel_base::call::{Overview, Risk};
+use roundel_base::id::Id;
 use roundel_base::object::Usage;
 
 use super::room::Space;
@@ -31,6 +32,8 @@ pub struct Report {
     /// Events of which the owner is told once. They are no problems.
     pub(crate) notices: Vec<Problem>,
     pub(super) room: Space,
+    /// The boards that can never return.
+    pub(super) revoked: Vec<Id>,
     /// Another ring is on the LAN, as the owner means it to be.
     pub(super) is_kept_apart: bool,
     /// The ring holds nothing but the copies of other rings, so one board is enough.
@@ -56,6 +59,7 @@ impl Report {
             notices: Vec::new(),
             overview,
             room: Space::default(),
+            revoked: Vec::new(),
             is_kept_apart: false,
             has_only_copies: false,
         }
@@ -160,10 +164,10 @@ impl Report {
             None if !self.room.lacks_replicas => None,
             Some(Risk::OnlyHolder) if self.has_only_copies => None,
             Some(Risk::OnlyHolder | Risk::NoRing) => Some(
-                "This board is alone, so nothing is replicated. Plug a second board into the same \
-                 network.",
+                "This board is alone, so your data has no second copy. Plug a second board into \
+                 the same network.",
             ),
-            _ => Some("Replicas are being copied. Do not unplug a board yet."),
+            _ => Some("Your data is being copied. Do not unplug a board yet."),
         }
     }
 

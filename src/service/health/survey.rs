@@ -123,11 +123,7 @@ impl Health<'_> {
             }
         };
         let histories = self.service.histories();
-        tokio::join!(
-            boards,
-            histories.refresh(),
-            self.list_visitors(overview.admission)
-        );
+        tokio::join!(boards, histories.refresh(), self.list_visitors(overview));
     }
 
     async fn measure_room(&self, overview: &Overview) {

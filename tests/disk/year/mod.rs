@@ -203,7 +203,7 @@ impl Year<'_> {
                 self.follow_notifications();
             }
             self.audit_status(since).inspect_err(|status| {
-                if status.contains("The copy of the bucket photos") && !self.has_blundered {
+                if status.contains("The copy of the folder photos") && !self.has_blundered {
                     owner::release_photos(&self.aunt, status, &self.read);
                     self.aunt.command("site keep home photos --now");
                 }

@@ -23,10 +23,10 @@ const INFORMATION: [&str; 14] = [
     // The relative's board is on, and another board takes the link over.
     "has no link",
     // A hold has to wait for the owner's `undo`: see `release_photos`.
-    "The copy of the bucket photos",
+    "The copy of the folder photos",
     "You need not do anything",
     "is being resynchronised",
-    "Replicas are missing for",
+    "Copies are missing for",
     "has no working disk",
     "Strong keys and locks are unavailable",
 ];
@@ -90,7 +90,7 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             run_quoted(house, problem, "nodes --forget")
         }
         // restic's prune was meant.
-        _ if says("The copy of the bucket backup") && says("to accept the change") => {
+        _ if says("The copy of the folder backup") && says("to accept the change") => {
             run(aunt, "site keep home backup --accept-removals");
         }
         _ if says("check --accept") => run_quoted(house, problem, "check --accept"),
@@ -113,7 +113,7 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
 
 /// Asks the relative to end the hold of which a notification has told, once the photos are back.
 pub fn release_photos(aunt: &House, status: &str, read: &[String]) {
-    let is_held = |text: &str| text.contains("The copy of the bucket photos at site aunt is held");
+    let is_held = |text: &str| text.contains("The copy of the folder photos at site aunt is held");
     if is_held(status) && read.iter().any(|it| is_held(it)) {
         run(aunt, "site keep home photos --accept-removals");
     }

@@ -298,7 +298,7 @@ fn backup_whose_bucket_is_removed_stays_a_problem_until_it_is_retired() {
                 sleep(SECOND * 10).await;
                 insist(0, "remove_bucket", json!([PRIVATE])).await;
                 assert_state("failed", &["backup_failed"]).await;
-                assert_eq!(row().await["label"], "Its bucket was removed");
+                assert_eq!(row().await["label"], "Its folder was removed");
                 if is_undone {
                     insist(0, "undo_objects", json!({"bucket": PRIVATE})).await;
                 }

@@ -172,6 +172,19 @@ fn manual_lists_every_code() {
 }
 
 #[test]
+fn headline_and_advice_have_no_command_and_no_word_for_makers() {
+    with_overview(|overview| {
+        for problem in problems().into_iter().flat_map(|it| it.1) {
+            let alert = read(overview, &[problem]).0["alerts"][0].take();
+            let text = format!("{} {}", alert["headline"], alert["advice"]).to_lowercase();
+            for word in ["replica", "bucket", "cluster key", "`roundel", " --"] {
+                assert!(!text.contains(word), "{text}");
+            }
+        }
+    });
+}
+
+#[test]
 fn nothing_depends_on_a_wording() {
     with_overview(|overview| {
         let outlines = || Vec::from_iter(cases().map(|it| outline(overview, &it)));

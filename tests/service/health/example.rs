@@ -50,12 +50,13 @@ fn offline() -> Offline {
     }
 }
 
-fn removed(is_awaited: bool, has_successor: bool) -> Outage {
+fn removed(is_awaited: bool, has_successor: bool, is_revoked: bool) -> Outage {
     Outage::Removed {
         board: board("shed"),
         replicas: Some(2),
         is_awaited,
         has_successor,
+        is_revoked,
     }
 }
 
@@ -125,7 +126,8 @@ fn outages() -> Vec<Problem> {
         Outage::Offline(offline()),
         Outage::Offline(Offline { is_minority: false, is_indispensable: true, votes: Some([1, 4,
             3]), impact: None, ..offline() }),
-        removed(false, false), removed(false, true), Outage::Awaited(board("shed")),
+        removed(false, false, false), removed(false, true, false), removed(false, false, true),
+        Outage::Awaited(board("shed")),
         Outage::Replaced { old: board("shed"), new: board("barn") },
         Outage::NoData(vec![board("shed")]), Outage::AwaitsPeer, Outage::Comparing,
         Outage::AllReplicasOffline, Outage::NoQuorum, Outage::KeysLackReplicas(30),
@@ -336,12 +338,12 @@ pub(super) fn combinations() -> Vec<(&'static str, Vec<Problem>)> {
         ("A board that is left behind has no outage", vec![asking(true), offline()]),
         ("A board that waits accepts no other", vec![asking(false), waiting("barn").into()]),
         ("A removed board that waits is not missing, but another one is",
-            vec![waiting("shed").into(), removed(true, false).into(),
+            vec![waiting("shed").into(), removed(true, false, false).into(),
                 Outage::Awaited(board("barn")).into()]),
         ("A board with another key is not offline",
             vec![Membership::OtherKey(board("shed")).into(), offline()]),
         ("Nor is one without its disk", vec![missing.into(), offline(), removed(false,
-            false).into()]),
+            false, false).into()]),
         ("The ring's room stands for its disks", vec![full(), short(Fullness::Full).into()]),
         ("An outage has one notification", vec![offline(), Outage::KeysLackReplicas(30).into()]),
         ("So has a full disk", vec![Disk::Full(board("shed")).into(), short(Fullness::Low).into()]),

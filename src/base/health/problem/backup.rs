@@ -278,7 +278,7 @@ impl Change {
         };
         Wording::new(
             format!(
-                "{} in the bucket {bucket} were replaced or removed after {}{}",
+                "{} in the folder {bucket} were replaced or removed after {}{}",
                 counted(self.file_count, "file"),
                 self.local_time,
                 when(

@@ -190,7 +190,7 @@ fn renamed(key: &str, remark: &Remark) -> Alert {
         Remark::BucketRenamed { from, to, .. } => {
             let wording = Wording::new(
                 format!(
-                    "A board that joined has brought a second bucket {from}, which is now called \
+                    "A board that joined has brought a second folder {from}, which is now called \
                      {to}"
                 ),
                 "Check which of the two your programs should use, and repeat any backup that was \
@@ -208,7 +208,7 @@ fn renamed(key: &str, remark: &Remark) -> Alert {
         Remark::FilesKeptTwice { bucket, count, .. } => {
             let wording = Wording::new(
                 format!(
-                    "Two boards that were apart had different versions of {} in the bucket \
+                    "Two boards that were apart had different versions of {} in the folder \
                      {bucket}, so both are kept",
                     counted(*count, "file")
                 ),

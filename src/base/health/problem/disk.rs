@@ -87,7 +87,7 @@ impl Disk {
             Disk::Missing { board, .. } => {
                 let wording = Wording::new(
                     format!(
-                        "{} has no working disk, so it stores no replicas",
+                        "{} has no working disk, so it stores no copies",
                         reader.name(board)
                     ),
                     CHECK_DISK,
@@ -121,7 +121,7 @@ impl Disk {
             }
             Disk::KeysNotSaved(reason) => {
                 let wording = Wording::new(
-                    "The cluster keys could not be saved",
+                    "The ring's secret could not be saved",
                     "Check the SD card or disk, but do not restart the board yet.",
                     format!(
                         "A restart now may lock this board out of the ring. The reason: {reason}."
@@ -157,7 +157,7 @@ impl Disk {
                 costs_replicas,
             } => {
                 let (effect, advice) = match costs_replicas {
-                    true => ("they lack a replica", "Give that board a larger disk."),
+                    true => ("they lack a copy", "Give that board a larger disk."),
                     false => ("the others store them", "You need not do anything."),
                 };
                 let name = reader.name_or_this(board);

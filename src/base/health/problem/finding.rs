@@ -16,6 +16,7 @@ impl Problem {
                     replicas: None,
                     is_awaited: false,
                     has_successor: false,
+                    is_revoked: false,
                 }
                 .into()
             }

@@ -212,7 +212,7 @@ impl Membership {
             }
             Membership::LacksKey => {
                 let wording = Wording::new(
-                    "This board was removed, and lacks the ring's new cluster key",
+                    "This board was removed, and lacks the ring's new secret",
                     "Choose Accept on the web page of another board.",
                     format!(
                         "Or run `roundel key accept {}` there.",
@@ -255,7 +255,7 @@ impl Membership {
             Membership::OtherKey(board) => {
                 let wording = Wording::new(
                     format!(
-                        "{} is running with a different cluster key",
+                        "{} is running, but does not share this ring's secret",
                         reader.name(board)
                     ),
                     "If you have revoked that board, switch it off; otherwise open its web page.",
@@ -366,9 +366,9 @@ fn other_ring(other: &OtherRing, me: &Board) -> Alert {
     };
     let import = |boards: &str| {
         (
-            format!("If both are yours, give {boards} the other ring's cluster key."),
-            "Use `roundel key export` in the ring that stays, then `roundel key import` and a \
-             restart on each board that joins."
+            format!("If both are yours, give {boards} the other ring's secret."),
+            "That is its cluster key. Use `roundel key export` in the ring that stays, then \
+             `roundel key import` and a restart on each board that joins."
                 .to_owned(),
         )
     };

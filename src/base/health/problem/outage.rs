@@ -10,6 +10,8 @@ use crate::health::wording::{Wording, sentences, when};
 const STOPPED_KEY: &str = "backups";
 const STOPPED: &str = "Backups have stopped, and so has the drive";
 const CHECK_CABLE: &str = "Check its power and cable.";
+const ADD_OR_CHECK: &str =
+    "Add a new board or, if you did not remove it, check its power and cable.";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outage {
@@ -22,6 +24,8 @@ pub enum Outage {
         /// No space is freed until the owner removes the board too.
         is_awaited: bool,
         has_successor: bool,
+        /// It was lost or stolen, and cannot return.
+        is_revoked: bool,
     },
     /// No space is freed while this removed board may return.
     Awaited(Board),
@@ -119,16 +123,21 @@ impl Outage {
                 board,
                 replicas,
                 is_awaited,
+                is_revoked,
                 ..
             } => {
                 let left = match replicas {
-                    Some(1) => "only one replica is left",
-                    Some(2) => "two replicas are left of three",
-                    _ => "fewer replicas are left",
+                    Some(1) => "only one copy is left",
+                    Some(2) => "two copies are left of three",
+                    _ => "fewer copies are left",
+                };
+                let (verb, advice) = match is_revoked {
+                    true => ("revoked", "Add a new board."),
+                    false => ("removed", ADD_OR_CHECK),
                 };
                 let wording = Wording::new(
-                    format!("{} was removed, so {left}", reader.name(board)),
-                    "Add a new board or, if you did not remove it, check its power and cable.",
+                    format!("{} was {verb}, so {left}", reader.name(board)),
+                    advice,
                     sentences([
                         when(*is_awaited, removal(board)),
                         "To accept the smaller ring, run `roundel check --dismiss board`."
@@ -227,7 +236,7 @@ impl Outage {
             Outage::KeysLackReplicas(count) => {
                 let wording = Wording::new(
                     format!(
-                        "Replicas are missing for {} on this board",
+                        "Copies are missing for {} on this board",
                         counted(*count, "key")
                     ),
                     "They are restored once every board has room, and is online or removed.",

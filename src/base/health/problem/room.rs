@@ -194,7 +194,7 @@ impl LargeTrash {
         };
         let (bucket, size) = (&self.bucket, amount(self.bytes));
         let wording = Wording::new(
-            format!("The trash of the bucket {bucket} takes {size}, and {effect}"),
+            format!("The trash of the folder {bucket} takes {size}, and {effect}"),
             "If you do not need its removed files, empty that trash, or keep none there.",
             sentences([
                 others,
@@ -219,13 +219,13 @@ impl LargeTrash {
 impl Lack {
     fn describe(&self, reader: Reader<'_>, board: &Board, purchase: &str) -> Alert {
         const TWO: &str =
-            "New files get two replicas instead of three, because only two boards have room";
+            "New files get two copies instead of three, because only two boards have room";
         let advice = format!("Give {} a larger disk.", reader.name(board));
         match self {
             Lack::Second(only) => {
                 let wording = Wording::new(
                     format!(
-                        "New files get only one replica, because only {} has room for them",
+                        "New files get only one copy, because only {} has room for them",
                         reader.name(only)
                     ),
                     advice,
@@ -238,7 +238,7 @@ impl Lack {
             }
             Lack::SecondSoon(bytes) => {
                 let headline = format!(
-                    "New files will soon get only one replica, because only {} are left for files \
+                    "New files will soon get only one copy, because only {} are left for files \
                      with two",
                     amount(*bytes)
                 );

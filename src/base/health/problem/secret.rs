@@ -141,7 +141,7 @@ impl SecretKind {
         let names = some_of(secrets.iter().map(|it| it.name.clone()), secrets.len());
         let (threat, remedy, details) = self.phrases(&names, secrets.len());
         let wording = Wording::new(
-            format!("Whoever has the revoked board or cluster key {threat}"),
+            format!("Whoever has the revoked board or the old secret {threat}"),
             format!("{remedy}, or choose Keep under Details if nothing was stolen."),
             sentences([&details, "`roundel key exposed` lists all such secrets."]),
         );
