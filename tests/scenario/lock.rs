@@ -29,6 +29,41 @@ pub fn lock(
 }
 
 #[test]
+fn leader_knows_the_times_of_its_own_writes_and_bounds_the_others() {
+    let mut world = formed(3);
+    let lease = lock(&mut world, 0, 3_600, Duration::ZERO).expect("it is free");
+    wait_for_voters(&mut world, 0, &all(3));
+    let times = |world: &mut World, at| match world
+        .request(at, Call::StrongTimes(vec![key("strong/lock/backup")]))
+    {
+        Ok(Reply::Strong(StrongReply::Times { mut keys, .. })) => keys.pop(),
+        other => panic!("{other:?}"),
+    };
+    let first = leader(&mut world, 0);
+    let (before, began) = (times(&mut world, first).unwrap(), world.now);
+    assert_eq!(times(&mut world, (first + 1) % 3), None);
+    // The leader drops the times that no key needs.
+    for _ in 0..300 {
+        world.run_for(SECOND);
+        world.put(first, "strong/busy", "1").unwrap();
+    }
+    let after = times(&mut world, first).unwrap();
+    let passed = world.now.since(began);
+    assert!(!after.is_older && after.age.abs_diff(before.age + passed) < SECOND);
+    let (held, left) = after.lease.unwrap();
+    assert!(held == lease && (left + after.age).abs_diff(SECOND * 3_600) < SECOND * 2);
+
+    world.kill(first);
+    world.run_for(SECOND * 20);
+    let second = leader(&mut world, (first + 1) % 3);
+    let bounded = times(&mut world, second).unwrap();
+    assert!(
+        bounded.is_older && bounded.age <= SECOND * 20,
+        "{bounded:?}"
+    );
+}
+
+#[test]
 fn lock_has_one_holder_and_expires() {
     let mut world = formed(3);
     let first = lock(&mut world, 0, 5, Duration::ZERO).expect("it is free");

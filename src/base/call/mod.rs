@@ -23,7 +23,7 @@ pub use health::{EVERY_ITEM, Health, Overview, Risk};
 pub use quorum::{QuorumTimeout, QuorumTimeoutCause};
 pub use refusal::{JoinFailure, Rejection, Unavailability};
 pub use ring::{Finger, LeaveMode, MemberView, NodeRef, NodeState, RemovalProgress, Target};
-pub use strong::{StrongCall, StrongReply, StrongView, VotersView};
+pub use strong::{KeyTimes, StrongCall, StrongReply, StrongView, VotersView};
 
 use super::activity::ExcludedBoard;
 use super::code::JoinCode;
@@ -212,6 +212,8 @@ pub enum Call {
     StartNewRing,
     /// Lists the boards that take no part in the ring. Answered by [`Reply::Excluded`].
     Excluded,
+    /// Requests the times of strong keys from this board alone. Answered by [`StrongReply::Times`].
+    StrongTimes(Vec<Key>),
     /// Lists the other rings of this cluster name. Answered by [`Reply::OtherRings`].
     OtherRings,
     /// Makes the ring private, or public again. Answered by [`Reply::Keys`].

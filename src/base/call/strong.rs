@@ -1,6 +1,9 @@
 //! Types for calls on strong keys.
 
+use std::time::Duration;
+
 use crate::id::Id;
+use crate::item::Key;
 use crate::strong::etcd::EtcdReply;
 pub use crate::strong::operation::StrongCall;
 use crate::strong::request::{Answer, Revision, WatchPage};
@@ -31,6 +34,27 @@ pub enum StrongReply {
     State(Box<StrongView>),
     /// The reply to a call of etcd's API.
     Etcd(Box<EtcdReply>),
+    /// The reply to `Call::StrongTimes`.
+    Times {
+        /// The current leader.
+        leader: Option<Id>,
+        /// The keys that exist. Empty unless this board is the leader.
+        keys: Vec<KeyTimes>,
+    },
+}
+
+/// The times of a strong key, by the leader's monotonic clock. The log itself has no times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyTimes {
+    pub key: Key,
+    /// The revision of its last write.
+    pub revision: Revision,
+    /// The time since that write, to a second.
+    pub age: Duration,
+    /// It was written under an earlier leader, so `age` is only a lower bound.
+    pub is_older: bool,
+    /// Its lease, and the time until that expires.
+    pub lease: Option<(Revision, Duration)>,
 }
 
 /// The voters of the strong keys, as far as a board knows them.

@@ -92,6 +92,7 @@ impl Board {
             Call::Put { .. } | Call::Remove { .. } | Call::Get { .. } => {
                 self.call_ordinary(id, call)
             }
+            Call::StrongTimes(keys) => Ok(Some(self.strong.times_reply(&self.cx, keys))),
             Call::Strong(call) => {
                 let result = self.strong.handle_strong_call(&mut self.cx, id, call);
                 result.map(|()| None)

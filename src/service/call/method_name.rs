@@ -40,6 +40,7 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Survey(Action::Probe | Action::Report) => "get_data_state",
         Call::RotateNow => "rotate_key",
         Call::StartNewRing => "start_new_ring",
+        Call::StrongTimes(_) => "get_strong_times",
         Call::Excluded => "get_former_nodes",
         Call::OtherRings => "get_health",
         Call::Survey(_)
@@ -119,7 +120,7 @@ mod tests {
         let example = |param: &Param| match param.name {
             "key" if method.result.contains("type, value") && !method.reads => json!("a"),
             "fields" if method.name == "set_fields" => json!({"a": 1}),
-            "elements" | "fields" => json!(["a"]),
+            "elements" | "fields" | "keys" => json!(["a"]),
             "key" | "prefix" | "name" | "value" => json!("strong/a"),
             "then" => json!([]),
             "lease" => json!(1),

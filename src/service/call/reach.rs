@@ -46,6 +46,7 @@ impl Reach {
             Call::ListItems(page) | Call::ScanItems(page) | Call::ScanRecords(page) => {
                 self.has_prefix(&page.prefix)
             }
+            Call::StrongTimes(keys) => keys.iter().all(|key| self.has_key(key)),
             Call::Strong(_) if !self.has_strong_keys() => false,
             Call::Strong(StrongCall::Renew(lease) | StrongCall::End(lease)) => {
                 let keys = leased_keys(board, LeaseId(lease.0.cast_signed())).await?;

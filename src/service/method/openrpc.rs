@@ -33,7 +33,8 @@ const TYPES: [(&str, &str); 9] = [
     ),
     (
         "array",
-        "aliases carry devices elements else fields if leave_out methods paths routes then timers",
+        "aliases carry devices elements else fields if keys leave_out methods paths routes then \
+         timers",
     ),
     ("string array", "reach"),
     ("object", "headers"),

@@ -41,6 +41,7 @@ pub(super) const HELD: Param = Param::optional(
     "held",
     "strong keys only: succeed only while this lease is valid",
 );
+const TIMED_KEYS_MAX: usize = 100;
 const LEASE_REQUIRED: Param = Param::required("lease", "a lease, as returned by take_lock");
 
 /// The methods for strong keys.
@@ -148,7 +149,45 @@ pub(super) const METHODS: &[Method] = &[
             result: state_result,
         },
     },
+    Method {
+        name: "get_strong_times",
+        aliases: &[],
+        reads: true,
+        scope: Scope::Read,
+        takes: Takes::Params(&[Param::required("keys", "up to 100 strong keys")]),
+        result: "{leader, keys: [{key, version, age_ms, is_older, lease, left_ms}]}",
+        doc: "Shows when strong keys were written, and when they expire. Only the leader lists \
+              them. `is_older` marks a write under an earlier leader, whose age is a lower bound.",
+        run: Run::Board {
+            call: times_call,
+            result: times_result,
+        },
+    },
 ];
+
+fn times_call(args: &Args<'_>) -> Result<Call, Failure> {
+    let keys = (args.raw("keys")).and_then(|it| serde_json::from_str::<Vec<Key>>(it.text()).ok());
+    let keys = keys.filter(|it| it.len() <= TIMED_KEYS_MAX);
+    keys.map(Call::StrongTimes).ok_or_else(|| {
+        Failure::params(format!(
+            "parameter 'keys' must be a list of at most {TIMED_KEYS_MAX} keys; send more in \
+             several calls"
+        ))
+    })
+}
+
+fn times_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
+    let Reply::Strong(StrongReply::Times { leader, keys }) = reply else {
+        return Err(unexpected_reply());
+    };
+    let rows = keys.iter().map(|it| {
+        serde_json::json!({"key": it.key, "version": Version::from(it.revision),
+            "age_ms": it.age.as_millis(), "is_older": it.is_older,
+            "lease": it.lease.map(|(lease, _)| lease.0),
+            "left_ms": it.lease.map(|(_, left)| left.as_millis())})
+    });
+    json(&serde_json::json!({"leader": leader, "keys": Vec::from_iter(rows)}))
+}
 
 fn lease_required(args: &Args<'_>) -> Result<Revision, Failure> {
     let lease = revision(args, "lease")?;

@@ -95,6 +95,9 @@ impl Publication<'_> {
             Call::ListItems(page) | Call::ScanItems(page) | Call::ScanRecords(page) => {
                 self.check_prefix(caller, &page.prefix)
             }
+            Call::StrongTimes(keys) => {
+                (keys.iter()).try_for_each(|key| self.check_prefix(caller, key.as_str()))
+            }
             Call::Strong(StrongCall::Watch { prefix, .. }) => self.check_prefix(caller, prefix),
             Call::Strong(StrongCall::Etcd(EtcdCall::Txn(txn))) => self.check_txn(caller, txn),
             // Events reach a client only through its watches, which are checked themselves.

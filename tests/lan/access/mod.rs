@@ -75,7 +75,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
          get_erasure get_published \
          get_machine get_data_state get_health get_failover sum_objects get_former_nodes \
-         resolve_paths",
+         resolve_paths get_strong_times",
     ),
     (
         Scope::Write,

@@ -86,6 +86,18 @@ impl Strong {
         offline.into_iter().chain(others.map(Problem::from))
     }
 
+    /// Returns the times of these keys, which only the leader knows.
+    pub(in crate::board) fn times_reply(&self, cx: &Context, keys: Vec<Key>) -> Reply {
+        let times_of = |key| {
+            let (leader, voter) = (self.leader.as_ref()?, self.voter.as_ref()?);
+            leader.times_of(cx.now.time, &voter.state, key)
+        };
+        Reply::Strong(StrongReply::Times {
+            leader: self.voters_view(cx).leader,
+            keys: keys.into_iter().filter_map(times_of).collect(),
+        })
+    }
+
     /// Returns the reply to a call for the state of the strong keys.
     pub(super) fn state_reply(&self, cx: &Context, stats: Stats) -> Reply {
         Reply::Strong(StrongReply::State(Box::new(StrongView {

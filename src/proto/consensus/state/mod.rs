@@ -128,6 +128,16 @@ impl State {
         self.leases.get(&lease).map(|lease| lease.age.ttl_s)
     }
 
+    /// Returns the revision that has granted the lease of a key, or `None` if it has none.
+    pub fn lease_of(&self, key: &Key) -> Option<Revision> {
+        self.items.get(key)?.lease
+    }
+
+    /// Iterates over the revisions of the keys' last writes.
+    pub fn revisions(&self) -> impl Iterator<Item = Revision> {
+        self.items.values().map(|item| item.revision)
+    }
+
     /// Returns the lease of a key, or `None` if it has none.
     pub fn lease_info(&self, key: &Key) -> Option<LeaseInfo> {
         let lease = self.leases.get(&self.items.get(key)?.lease?)?;

@@ -24,6 +24,7 @@ mod read;
 mod reconfigure;
 mod voter_set;
 mod write;
+mod write_time;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -42,6 +43,7 @@ use self::lock_queue::LockQueues;
 use self::quota::Quota;
 use self::read::Reads;
 use self::reconfigure::Membership;
+use self::write_time::WriteTimes;
 use super::group::Shutdown;
 use super::request::{PendingRequest, RequestId};
 use super::storage::Voter;
@@ -148,6 +150,7 @@ pub(super) struct Leader {
     quota: Quota,
     lock_queues: LockQueues,
     leases: LeaseTimers,
+    write_times: WriteTimes,
     /// Renewals that wait for a proposal of the leader, by the number of that proposal.
     renewals: BTreeMap<u64, PendingRequest>,
     /// The numbers of the proposals that end expired leases, until they are applied.

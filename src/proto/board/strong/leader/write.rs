@@ -109,6 +109,9 @@ impl Leader {
     ) {
         let state = &lx.voter.state;
         let revision = Revision::new(epoch, applied.index);
+        if self.is_ready {
+            self.write_times.note(lx.now(), revision, state);
+        }
         if let Some(ttl_s) = state.lease(revision) {
             self.leases.start(lx.now(), revision, LeaseAge::new(ttl_s));
             self.leases.drop_ended(state);
