@@ -1,7 +1,7 @@
 //! The service state of a board, and the boards that its ring has excluded.
 //! `proto/board/activity` computes them.
 
-use crate::endpoint::Name;
+use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;
 
 /// The service state of a board.
@@ -73,6 +73,10 @@ pub struct ExcludedBoard {
     pub id: Id,
     /// Its last name in the ring.
     pub name: Option<Name>,
+    /// Its last address in the ring.
+    pub endpoint: Option<SocketAddr>,
+    /// It has handed its data over, and has left by itself.
+    pub has_left: bool,
     /// The reason.
     pub exclusion: Exclusion,
     /// It keeps trying to connect. That is not authenticated.

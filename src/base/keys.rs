@@ -143,6 +143,8 @@ pub struct KeyView {
     pub fingerprint: Fingerprint,
     /// Boards that request to join.
     pub asking: Vec<JoinRequestView>,
+    /// Boards that still request it, and that the owner has refused.
+    pub refused: Vec<JoinRequestView>,
     /// The one-time code that this board generated, while it is valid or known to be used up.
     pub code: Option<CodeView>,
     /// Boards that are never admitted again.

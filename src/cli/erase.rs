@@ -19,10 +19,11 @@ use crate::file::walk::shown;
 use crate::output::out::{Out, escaped, format_bytes, note};
 use crate::output::progress::StatusLine;
 use crate::remove::ask;
-use roundel_node::erasure::{PARTIAL, REMOVED_EARLIER, Report, State};
+use roundel_node::erasure::{PARTIAL, REMOVED_EARLIER, Report};
 use roundel_runtime::datadir::{DataDir, DataDirError};
 use roundel_runtime::erasure::{self, Event, Outcome};
 use roundel_runtime::{free_space, privilege};
+use roundel_service::erasure::Progress;
 
 /// The verb of [`overwrite_free_space`].
 pub(crate) const FREE_SPACE_VERB: &str = "overwrite-free-space";
@@ -167,11 +168,13 @@ async fn wait(board: &mut Client, powers_off: bool) -> Result<End, Failure> {
             Ok(Stage::Erasing) => Some((true, "stopping the board".to_owned())),
             Err(_) => match probe(board.address()).await {
                 Some(Report { state, text }) => match state {
-                    State::Running => Some((true, escaped(&text))),
-                    State::Done if powers_off => return Ok(End::Disks),
-                    State::Done => return Ok(End::Files(Outcome::Complete)),
-                    State::Partial => return Ok(End::Files(Outcome::Partial)),
-                    State::Blocked => return Err(Failure::new(Kind::Failed, escaped(&text), "")),
+                    Progress::Running => Some((true, escaped(&text))),
+                    Progress::Done if powers_off => return Ok(End::Disks),
+                    Progress::Done => return Ok(End::Files(Outcome::Complete)),
+                    Progress::Partial => return Ok(End::Files(Outcome::Partial)),
+                    Progress::Blocked => {
+                        return Err(Failure::new(Kind::Failed, escaped(&text), ""));
+                    }
                 },
                 None => None,
             },

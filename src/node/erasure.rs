@@ -19,6 +19,7 @@ use roundel_config::Config;
 use roundel_runtime::datadir::DataDir;
 use roundel_runtime::erasure::{self, Event, Outcome};
 use roundel_runtime::privilege;
+use roundel_service::erasure::{PROGRESS_FIELD, Progress};
 
 /// The limit of an erasure on a disk that is not the board's own.
 pub const REMOVED_EARLIER: &str = "Files that it removed earlier may still be recoverable from its \
@@ -27,46 +28,15 @@ pub const REMOVED_EARLIER: &str = "Files that it removed earlier may still be re
 /// Describes [`Outcome::Partial`].
 pub const PARTIAL: &str = "This board is not fully erased. Its files are deleted, but some were \
     links or belonged to another account, and their data was not overwritten.";
-/// The start of the header field that has the [`State`].
-const FIELD: &str = "Roundel-Erasure: ";
 /// The time for one client, and the pause after a failed `accept`.
 const CLIENT_TIME_MAX: Duration = Duration::from_secs(1);
 const REQUEST_BYTES_MAX: u64 = 64 * 1_024;
-
-/// The state of an erasure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// The board is overwriting its data.
-    Running,
-    /// All of it is overwritten.
-    Done,
-    /// The erasure has ended with [`Outcome::Partial`].
-    Partial,
-    /// The SD card or a disk fails or is missing. The board keeps trying.
-    Blocked,
-}
-
-impl State {
-    fn word(self) -> &'static str {
-        match self {
-            State::Running => "running",
-            State::Done => "done",
-            State::Partial => "partial",
-            State::Blocked => "blocked",
-        }
-    }
-
-    fn from_word(word: &str) -> Option<Self> {
-        let all = [State::Running, State::Done, State::Partial, State::Blocked];
-        all.into_iter().find(|it| it.word() == word)
-    }
-}
 
 /// The answer to every request while a board is erased, and afterwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The state, for programs.
-    pub state: State,
+    pub state: Progress,
     /// The progress and the next step, for the owner.
     pub text: String,
 }
@@ -75,30 +45,32 @@ impl Report {
     /// Returns the report in an HTTP response, if it has one.
     pub fn from_response(response: &str) -> Option<Self> {
         let (head, text) = response.split_once("\r\n\r\n")?;
-        let word = head.lines().find_map(|it| it.strip_prefix(FIELD))?;
-        Some(Report::new(State::from_word(word)?, text))
+        let word = head
+            .lines()
+            .find_map(|it| it.strip_prefix(PROGRESS_FIELD)?.strip_prefix(": "))?;
+        Some(Report::new(Progress::from_word(word)?, text))
     }
 
     /// Parses root's line, `STATE TEXT`.
     fn from_line(line: &str) -> Option<Self> {
         let (word, text) = line.trim_end().split_once(' ')?;
-        Some(Report::new(State::from_word(word)?, text))
+        Some(Report::new(Progress::from_word(word)?, text))
     }
 
-    fn new(state: State, text: impl Into<String>) -> Self {
+    fn new(state: Progress, text: impl Into<String>) -> Self {
         let text = text.into();
         Report { state, text }
     }
 
     fn running(percent: u64) -> Self {
         let text = format!("This board is being erased: {percent} % overwritten. Leave it on.");
-        Report::new(State::Running, text)
+        Report::new(Progress::Running, text)
     }
 
     fn finished(outcome: Outcome) -> Self {
         let (state, text) = match outcome {
-            Outcome::Complete => (State::Done, "This board is erased."),
-            Outcome::Partial => (State::Partial, PARTIAL),
+            Outcome::Complete => (Progress::Done, "This board is erased."),
+            Outcome::Partial => (Progress::Partial, PARTIAL),
         };
         let next = "Switch it off, or stop roundel. At its next start it is a new board.";
         Report::new(state, format!("{text} {next} {REMOVED_EARLIER}"))
@@ -106,12 +78,12 @@ impl Report {
 
     fn to_response(&self) -> String {
         let refresh = match self.state {
-            State::Running | State::Blocked => "Refresh: 2\r\n",
-            State::Done | State::Partial => "",
+            Progress::Running | Progress::Blocked => "Refresh: 2\r\n",
+            Progress::Done | Progress::Partial => "",
         };
         format!(
-            "HTTP/1.1 410 Gone\r\n{FIELD}{}\r\n{refresh}Content-Type: text/plain\r\nCache-Control: \
-             no-store\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{}",
+            "HTTP/1.1 410 Gone\r\n{PROGRESS_FIELD}: {}\r\n{refresh}Content-Type: text/plain\r\n\
+             Cache-Control: no-store\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{}",
             self.state.word(),
             self.text.len(),
             self.text

@@ -439,6 +439,7 @@ impl Node {
             raised.clone(),
         ));
         upkeeps.spawn(task::keep_files(node.service.clone(), raised));
+        upkeeps.spawn(roundel_service::erasure::former::run(node.service.clone()));
         let host = failover::Host {
             address_file: process.options.address_file.clone(),
             has_mdns: node.config.mdns,

@@ -32,7 +32,7 @@
 //! | `certificate` | the TLS certificate that the owner has imported |
 //! | [`update`] | the interface to the installer of image updates |
 //! | [`machine`] | the interface to the image's scripts: hardware, disks and power |
-//! | `erasure` | the checks and the leave before a board is erased |
+//! | `erasure` | the checks and the leave before a board is erased, and which former boards are |
 //! | [`program`] | the owner's scripts, rules, routes, aliases and devices |
 //! | `cause` | the reason why a script runs |
 //! | `registry` | the in-memory key-value map for scripts |
@@ -231,6 +231,7 @@ struct Shared {
     certificate: Arc<certificate::Imported>,
     failover: Arc<failover::FailoverState>,
     erasure: erasure::ErasureState,
+    former: erasure::former::FormerState,
     ownership: ownership::OwnershipState,
     files: file::FileState,
     backups: backup::BackupState,
@@ -262,6 +263,7 @@ impl Service {
                 certificate: Arc::new(certificate::Imported::new(env.program.clone())),
                 failover: Arc::new(failover::FailoverState::new(env.program.clone())),
                 erasure: Default::default(),
+                former: Default::default(),
                 ownership: Default::default(),
                 files: file::FileState::default(),
                 backups: Default::default(),
@@ -369,6 +371,10 @@ impl Service {
 
     fn settings(&self) -> setting::Settings<'_> {
         setting::Settings(self)
+    }
+
+    fn former(&self) -> erasure::former::Former<'_> {
+        erasure::former::Former::new(self)
     }
 
     fn erasure(&self) -> erasure::Erasure<'_> {

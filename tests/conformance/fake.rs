@@ -269,6 +269,7 @@ impl State {
             members: 1,
             fingerprint: Fingerprint::Unneeded,
             asking: vec![],
+            refused: vec![],
             code: Some(CodeView {
                 left: Duration::from_secs(7),
                 attempts: 2,

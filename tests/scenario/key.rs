@@ -91,12 +91,16 @@ fn board_that_arrives_after_the_confirmation_must_be_accepted() {
         .map(|(id, _)| *id)
         .collect();
     assert_eq!(asking, [id]);
-    // A refused board is no longer listed, but can still be accepted.
+    // A refused board is listed apart, and can still be accepted.
     world.request(0, Call::Refuse { id }).unwrap();
     world.kill(2);
     world.start(2);
     world.run_for(SECOND * 5);
     assert_eq!(world.board(0).keys().join_requests().count(), 0);
+    let Ok(Reply::Keys(view)) = world.request(0, Call::KeyState) else {
+        panic!("no state of the keys");
+    };
+    assert_eq!(Vec::from_iter(view.refused.iter().map(|it| it.id)), [id]);
     world.request(0, Call::Accept { id }).unwrap();
     world.run_for(SECOND * 5);
     (0..3).for_each(|index| world.announce(index));

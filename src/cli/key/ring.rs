@@ -119,6 +119,8 @@ struct KeyState {
     #[serde(default)]
     fingerprint_note: Option<String>,
     asking: Vec<JoinRequest>,
+    #[serde(default)]
+    refused: Vec<JoinRequest>,
     code: Option<JoinCodeState>,
     revoked: Vec<String>,
     #[serde(default)]
@@ -193,11 +195,13 @@ impl KeyRequest<'_> {
             KeyRequest::Show(_) | KeyRequest::Rotate(_) | KeyRequest::Confirm(_) => Vec::new(),
             KeyRequest::Accept(args) => {
                 let state: KeyState = board.call_as(KEY_STATE, &json!({})).await?;
-                let asking = state.asking.iter();
-                let asking = asking.map(|it| (it.id.as_str(), Some(it.name.as_str())));
+                let all = state.asking.iter().chain(&state.refused);
+                let asking = all
+                    .clone()
+                    .map(|it| (it.id.as_str(), Some(it.name.as_str())));
                 let find = |it: &String| nodes::find_board(asking.clone(), it, JOIN_REQUEST_REMEDY);
                 let ids: Vec<String> = args.called.iter().map(find).collect::<Result<_, _>>()?;
-                let mut named = state.asking.iter().filter(|it| ids.contains(&it.id));
+                let mut named = all.filter(|it| ids.contains(&it.id));
                 if let Some(stops) = named.find_map(|it| it.stops.as_ref()) {
                     note(&escaped(&cost_of_accepting(stops)));
                     if stdin().is_terminal() && stderr().is_terminal() {
@@ -418,13 +422,14 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
             previous.epoch
         )?;
     }
-    for asking in &state.asking {
+    let waiting = state.asking.iter().map(|it| ("waiting to join", it));
+    for (word, asking) in waiting.chain(state.refused.iter().map(|it| ("refused", it))) {
         let (id, name) = (escaped(&asking.id), escaped(&asking.name));
         let at = crate::client::shape::address(Some(&asking.addr), Some(asking.port));
         let at = escaped(at.as_deref().unwrap_or_default());
         writeln!(
             out,
-            "waiting to join: {name} at {at}; to admit it: roundel key accept {id}"
+            "{word}: {name} at {at}; to admit it: roundel key accept {id}"
         )?;
         if let Some(stops) = &asking.stops {
             writeln!(out, "  {}", escaped(&cost_of_accepting(stops)))?;

@@ -23,6 +23,7 @@ use crate::session::refusal::Refusal;
 use roundel_base::activity::{ExcludedBoard, Exclusion};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
+use roundel_base::member::Standing;
 use roundel_base::pair::META_LOCKED_OUT;
 use roundel_base::store::{Batch, Change};
 use roundel_base::table::Table;
@@ -194,10 +195,12 @@ impl Board {
                 false => Exclusion::Removed,
                 true => is_running.then_some(Exclusion::OtherKey)?,
             };
-            let name = self.cx.roster_contact(&id).map(|it| it.name.clone());
+            let contact = self.cx.roster_contact(&id);
             Some(ExcludedBoard {
                 id,
-                name,
+                name: contact.map(|it| it.name.clone()),
+                endpoint: contact.map(|it| it.endpoint),
+                has_left: self.cx.standing_of(&id) == Some(Standing::Left),
                 exclusion,
                 is_running,
             })

@@ -22,6 +22,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Board, LinkId, Phase, Timer};
+use crate::keyring::JoinRequest;
 use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::keys::{Digits, JoinRequestView, KeyName, KeyView};
@@ -92,14 +93,21 @@ impl Board {
     /// Builds the reply that describes the state of the keys.
     pub(super) fn key_state(&self) -> Reply {
         let keyring = self.keys.keyring();
-        let asking = self.waiting_boards().map(|(id, asking)| JoinRequestView {
+        let view = |(id, asking): (&Id, &JoinRequest)| JoinRequestView {
             id: *id,
             name: asking.name.clone(),
             endpoint: asking.endpoint,
             ago: self.cx.now.time.since(asking.at),
             stops: self.is_removed_by_hand(id).then(Vec::new),
-        });
-        let asking = asking.chain(self.separated_boards());
+        };
+        let asking = self
+            .waiting_boards()
+            .map(view)
+            .chain(self.separated_boards());
+        let refused = self
+            .refused_boards()
+            .map(view)
+            .chain(self.refused_other_side());
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         Reply::Keys(Box::new(KeyView {
             access: self.keys.access(),
@@ -111,6 +119,7 @@ impl Board {
             members: self.cx.member_ids().len(),
             fingerprint: self.fingerprint_view(),
             asking: asking.collect(),
+            refused: refused.collect(),
             code: self.keys.codes.view(self.cx.now.time),
             revoked: self.keys.revoked().copied().collect(),
             waiting: waiting.copied().collect(),

@@ -245,9 +245,18 @@ impl Board {
 
     /// Lists the boards of the other ring, for the owner to accept.
     pub(super) fn separated_boards(&self) -> impl Iterator<Item = JoinRequestView> {
+        self.list_meetings(false)
+    }
+
+    /// Lists those that the owner has refused, unless this board waits for them.
+    pub(super) fn refused_other_side(&self) -> impl Iterator<Item = JoinRequestView> {
+        self.list_meetings(true)
+    }
+
+    fn list_meetings(&self, is_refused: bool) -> impl Iterator<Item = JoinRequestView> {
         let shown = self
             .meetings()
-            .filter(|it| !it.1.is_refused || it.1.is_outranked);
+            .filter(move |(_, it)| (it.is_refused && !it.is_outranked) == is_refused);
         shown.map(|(id, it)| JoinRequestView {
             id: *id,
             name: it.name.clone(),

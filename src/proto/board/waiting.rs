@@ -50,7 +50,17 @@ impl Board {
     /// Returns the boards that wait for this ring to accept them.
     pub(super) fn waiting_boards(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
         let requests = self.keys.join_requests();
-        requests.filter(|(id, request)| self.cx.is_recent(request.at) && !self.is_known_member(id))
+        requests.filter(|(id, request)| self.still_asks(id, request))
+    }
+
+    /// Returns the boards that still ask to join, although the owner has refused them.
+    pub(super) fn refused_boards(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
+        let requests = self.keys.refused_requests();
+        requests.filter(|(id, request)| self.still_asks(id, request))
+    }
+
+    fn still_asks(&self, id: &Id, request: &JoinRequest) -> bool {
+        self.cx.is_recent(request.at) && !self.is_known_member(id)
     }
 
     /// Returns whether a board is a member that gets the cluster key without being accepted.

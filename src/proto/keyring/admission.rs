@@ -130,7 +130,7 @@ impl Keys {
     /// Lists the sender of a hello for the owner to accept.
     pub(crate) fn list_as_waiting(&mut self, now: Time, hello: &Hello, endpoint: SocketAddr) {
         let id = hello.contact.id;
-        if self.open || self.revoked.contains(&id) || self.refused.contains(&id) {
+        if self.open || self.revoked.contains(&id) {
             return;
         }
         if self.join_requests.len() >= limit::JOIN_REQUESTS_MAX
@@ -152,9 +152,8 @@ impl Keys {
         self.join_requests.insert(id, asking);
     }
 
-    /// Ignores a board's join requests from now on, at the owner's request.
+    /// Stops asking the owner about a board's join requests.
     pub fn refuse(&mut self, id: Id) {
-        self.join_requests.remove(&id);
         self.accepted.remove(&id);
         if self.refused.len() >= limit::JOIN_REQUESTS_MAX {
             self.refused.pop_first();
@@ -164,7 +163,12 @@ impl Keys {
 
     /// Returns the pending join requests, ordered by board id.
     pub fn join_requests(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
-        self.join_requests.iter()
+        (self.join_requests.iter()).filter(|(id, _)| !self.refused.contains(id))
+    }
+
+    /// Returns the join requests that the owner has refused, and may still accept.
+    pub(crate) fn refused_requests(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
+        (self.join_requests.iter()).filter(|(id, _)| self.refused.contains(id))
     }
 
     /// Admits a board at a member's request. Returns the address of its join request, if it sent
@@ -191,6 +195,7 @@ impl Keys {
             self.accepted.remove(id);
         }
         self.join_requests.remove(id);
+        self.refused.remove(id);
         if self.is_unknown(id) && is_valid {
             self.is_dirty |= self.lineage.note_known(id);
         }

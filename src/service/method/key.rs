@@ -7,11 +7,10 @@ use std::borrow::Cow;
 use serde::Serialize;
 
 use crate::{Environment, Failure};
-use roundel_base::activity::Exclusion;
 use roundel_base::call::{Call, Reply};
-use roundel_base::endpoint::{Name, SocketAddr};
+use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
-use roundel_base::keys::{CodeView, Digits, KeyName, KeyView};
+use roundel_base::keys::{CodeView, Digits, JoinRequestView, KeyName, KeyView};
 use roundel_security::hex;
 
 use super::ServiceMethod;
@@ -21,7 +20,7 @@ use super::{Method, Outcome, Param, Run, Scope, Takes};
 
 const RESULT: &str = "{access, kid, epoch, previous?, next?, window_s, members, \
                       fingerprint, fingerprint_note?, \
-                      asking: [{id, name, addr, port, ago_s, stops?}], \
+                      asking: [{id, name, addr, port, ago_s, stops?}], refused?: […], \
                       code?: {left_s, attempts}, revoked: […], waiting: […], \
                       defined_before?: […], tls_pin, private}";
 
@@ -69,8 +68,8 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::required("node", "a board's id, 64 hex digits")]),
         result: RESULT,
-        doc: "Ignores a board's request to join. This board stops listing it until this board \
-             restarts or the other is admitted.",
+        doc: "Refuses a board's request to join. Until this board restarts, it lists the other as \
+              `refused`, and accept_node can still admit it.",
         run: Run::Board {
             call: |args| {
                 Ok(Call::Refuse {
@@ -234,12 +233,10 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(&[]),
-        result: "{nodes: [{id, name, state}]}",
-        doc: "Lists the boards that were `removed` or `revoked`.",
-        run: Run::Board {
-            call: |_| Ok(Call::Excluded),
-            result: former_boards_result,
-        },
+        result: "{nodes: [{id, name, state, addr, port, has_left, erasure}]}",
+        doc: "Lists the boards that were `removed` or `revoked`. `erasure` is the last state that \
+              a board has reported of its own: running, blocked, partial or done.",
+        run: Run::Service(ServiceMethod::GetFormerNodes),
     },
     Method {
         name: "start_new_ring",
@@ -301,6 +298,8 @@ struct StateRow<'a> {
     #[serde(flatten)]
     fingerprint: FingerprintRow,
     asking: Vec<AskingRow<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    refused: Vec<AskingRow<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<CodeRow>,
     revoked: &'a [Id],
@@ -321,6 +320,17 @@ fn key_row(key: &KeyName) -> KeyRow<'_> {
     }
 }
 
+fn asking_row(request: &JoinRequestView) -> AskingRow<'_> {
+    AskingRow {
+        id: request.id,
+        name: &request.name,
+        addr: request.endpoint.ip().to_string(),
+        port: request.endpoint.port(),
+        ago_s: request.ago.as_secs(),
+        stops: request.stops.as_deref(),
+    }
+}
+
 fn code_row(view: &CodeView) -> CodeRow {
     CodeRow {
         left_s: view.left.as_secs(),
@@ -336,21 +346,6 @@ fn join_code_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
         code: code.text(),
         view: code_row(&view),
     })
-}
-
-fn former_boards_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
-    let Reply::Excluded(boards) = reply else {
-        return Err(unexpected_reply());
-    };
-    let rows = boards.iter().filter_map(|board| {
-        let state = match board.exclusion {
-            Exclusion::Removed => "removed",
-            Exclusion::Revoked => "revoked",
-            Exclusion::OtherKey => return None,
-        };
-        Some(serde_json::json!({"id": board.id, "name": board.name, "state": state}))
-    });
-    json(&serde_json::json!({"nodes": Vec::from_iter(rows)}))
 }
 
 fn key_state_result(env: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
@@ -385,22 +380,11 @@ fn encode_state(env: &Environment, reply: Reply, is_rotation: bool) -> Outcome {
         members,
         fingerprint,
         asking,
+        refused,
         code,
         revoked,
         waiting,
     } = &*view;
-    let split = |at: &SocketAddr| (at.ip().to_string(), at.port());
-    let asking = asking.iter().map(|asking| {
-        let (addr, port) = split(&asking.endpoint);
-        AskingRow {
-            id: asking.id,
-            name: &asking.name,
-            addr,
-            port,
-            ago_s: asking.ago.as_secs(),
-            stops: asking.stops.as_deref(),
-        }
-    });
     json(&StateRow {
         access: access.as_str(),
         kid: &current.kid,
@@ -410,7 +394,8 @@ fn encode_state(env: &Environment, reply: Reply, is_rotation: bool) -> Outcome {
         window_s: window.as_secs(),
         members: *members,
         fingerprint: FingerprintRow::new(fingerprint),
-        asking: asking.collect(),
+        asking: asking.iter().map(asking_row).collect(),
+        refused: refused.iter().map(asking_row).collect(),
         code: code.as_ref().map(code_row),
         revoked,
         waiting,

@@ -144,6 +144,7 @@ pub enum ServiceMethod {
     GetBackups,
     GetErasure,
     GetFailover,
+    GetFormerNodes,
     GetNodeEvents,
     GetPublished,
     KeepApart,

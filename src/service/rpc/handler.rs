@@ -27,6 +27,7 @@ pub(super) fn start<'a>(
             let may_use_files = service.may_use_files(context.caller);
             service.failover().describe(may_use_files).await
         }),
+        ServiceMethod::GetFormerNodes => Box::pin(service.former().describe()),
         ServiceMethod::GetNodeEvents => {
             let hides_names = service.publication().restricts(context.caller);
             Box::pin(async move { node_events(service.env(), args, hides_names) })

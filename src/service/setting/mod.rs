@@ -38,6 +38,7 @@ impl Table {
     pub(crate) const BACKUP_DECISIONS: Table = Table(Kind::Token, "token//backup-decision/");
     pub(crate) const PUBLISHED: Table = Table(Kind::Token, program::PUBLISHED);
     pub(crate) const WITHHELD: Table = Table(Kind::Token, "token//withheld");
+    pub(crate) const ERASURES: Table = Table(Kind::Token, "token//erasures");
     pub(crate) const HOOKS: Table = Table(Kind::Hook, program::HOOKS);
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");

@@ -172,6 +172,7 @@ impl Service {
             self.note_ring_change(now.time);
         }
         let recorded = self.env().journal.note(now, event);
+        self.former().note(event);
         self.shared.feed.wakeup.notify_one();
         self.ownership().note_event();
         recorded

@@ -10,12 +10,14 @@
 //! A step that fails leads to `failed`, with nothing erased. The work runs in [`run`], because a
 //! leave can outlast the request. The node overwrites the files, or on an SD card image root does.
 
+pub mod former;
+
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::machine::{Machine, Storage, TaskState};
@@ -44,6 +46,45 @@ const OVERWRITES_DISKS: &str = "Its files, keys, password, cluster key and ident
 const LIMITS: &str = "SD cards, SSDs and snapshots can hide old blocks from overwriting. Disks \
     that are not attached keep their data. If somebody may have copied the cluster key, also \
     revoke the board.";
+
+/// The header field with the [`Progress`], in each response of a board that is being erased.
+pub const PROGRESS_FIELD: &str = "Roundel-Erasure";
+
+/// The state of a board that has stopped in order to overwrite its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Progress {
+    /// The board is overwriting its data.
+    Running,
+    /// All of it is overwritten.
+    Done,
+    /// All files are deleted, but some could not be overwritten.
+    Partial,
+    /// The SD card or a disk fails or is missing. The board keeps trying.
+    Blocked,
+}
+
+impl Progress {
+    /// Returns the value of [`PROGRESS_FIELD`].
+    pub fn word(self) -> &'static str {
+        match self {
+            Progress::Running => "running",
+            Progress::Done => "done",
+            Progress::Partial => "partial",
+            Progress::Blocked => "blocked",
+        }
+    }
+
+    /// The reverse of [`Progress::word`].
+    pub fn from_word(word: &str) -> Option<Self> {
+        let all = [Self::Running, Self::Done, Self::Partial, Self::Blocked];
+        all.into_iter().find(|it| it.word() == word)
+    }
+
+    pub(crate) fn has_ended(self) -> bool {
+        matches!(self, Progress::Done | Progress::Partial)
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", content = "fault", rename_all = "lowercase")]

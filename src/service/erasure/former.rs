@@ -1,0 +1,194 @@
+//! The ring's former boards, and which of them are erased.
+//!
+//! A board that is being erased has no identity, and answers every request with its progress. So
+//! the ring asks the address of a board that has left, and stores the last answer. A board counts
+//! as erased only if it has said so.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::Notify;
+
+use roundel_base::activity::{ExcludedBoard, Exclusion};
+use roundel_base::call::{Call, Event, Reply};
+use roundel_base::endpoint::SocketAddr;
+use roundel_base::id::Id;
+use roundel_base::member::Standing;
+use roundel_base::sync::lock;
+use roundel_base::time::Time;
+use roundel_wire::device::request::Request;
+use roundel_wire::device::url::Url;
+
+use super::{PROGRESS_FIELD, Progress};
+use crate::method::{Outcome, shape::json, unexpected_reply};
+use crate::program::device::Post;
+use crate::rpc::join_all;
+use crate::setting::{Setting, Table};
+use crate::{Failure, Service};
+
+/// A board is asked for this long after it has left, was listed, or has last reported progress.
+const WATCH_TIME: Duration = Duration::from_secs(600);
+/// A board with the SD card image reports its end for five seconds, and then switches itself off.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
+/// The boards that one listing begins to ask.
+const LISTED_WATCH_MAX: usize = 8;
+/// The boards whose progress is stored. The oldest is dropped first.
+const STORED_MAX: usize = 64;
+
+/// The last progress of each board that has reported any, oldest first.
+#[derive(Default, Serialize, Deserialize)]
+struct Erasures(Vec<(Id, Progress)>);
+
+impl Setting for Erasures {
+    const TABLE: Table = Table::ERASURES;
+}
+
+/// What a board knows about the erasure of others, apart from the ring's setting.
+#[derive(Default)]
+pub(crate) struct FormerState {
+    /// The boards that are asked, each until a time.
+    watched: Mutex<BTreeMap<Id, Time>>,
+    /// The answers that are not stored. A ring without an owner stores no settings.
+    unsaved: Mutex<BTreeMap<Id, Progress>>,
+    changed: Notify,
+}
+
+/// The former boards of a service's ring.
+pub(crate) struct Former<'a> {
+    service: &'a Service,
+    state: &'a FormerState,
+}
+
+impl<'a> Former<'a> {
+    pub(crate) fn new(service: &'a Service) -> Self {
+        let state = &service.shared.former;
+        Former { service, state }
+    }
+
+    /// Answers `get_former_nodes`. A board may be erased long after it has left, so this also asks
+    /// those that had an address of their own.
+    pub(crate) async fn describe(self) -> Outcome {
+        let (mut boards, overview) = (self.list().await?, self.service.overview().await?);
+        boards.sort_by_key(|it| !it.has_left);
+        let endpoints = boards.iter().map(|it| it.endpoint);
+        let endpoints = endpoints.chain(overview.members.iter().map(|it| it.endpoint));
+        let unerased = boards.iter().filter(|board| {
+            let is_unique = endpoints.clone().filter(|it| *it == board.endpoint).count() == 1;
+            is_unique && !self.progress_of(&board.id).is_some_and(Progress::has_ended)
+        });
+        unerased
+            .take(LISTED_WATCH_MAX)
+            .for_each(|it| self.watch(it.id));
+        let rows = boards.iter().map(|board| {
+            let state = match board.exclusion {
+                Exclusion::Revoked => "revoked",
+                Exclusion::Removed | Exclusion::OtherKey => "removed",
+            };
+            let (addr, port) = board.endpoint.map(|it| (it.ip(), it.port())).unzip();
+            json!({"id": board.id, "name": board.name, "state": state, "addr": addr, "port": port,
+                "has_left": board.has_left, "erasure": self.progress_of(&board.id)})
+        });
+        json(&json!({"nodes": Vec::from_iter(rows)}))
+    }
+
+    /// Begins to ask a board that has just left.
+    pub(crate) fn note(&self, event: &Event) {
+        if let Event::NodeRemoved(id, Standing::Left) = event {
+            self.watch(*id);
+        }
+    }
+
+    async fn list(&self) -> Result<Vec<ExcludedBoard>, Failure> {
+        let Reply::Excluded(mut boards) = self.service.board.call(Call::Excluded).await? else {
+            return Err(unexpected_reply());
+        };
+        boards.retain(|it| it.exclusion != Exclusion::OtherKey);
+        Ok(boards)
+    }
+
+    fn stored(&self) -> Vec<(Id, Progress)> {
+        let program = self.service.env().program.borrow();
+        Erasures::get(&program, "").unwrap_or_default().0
+    }
+
+    fn progress_of(&self, id: &Id) -> Option<Progress> {
+        let unsaved = lock(&self.state.unsaved).get(id).copied();
+        unsaved.or_else(|| Some(self.stored().into_iter().find(|it| it.0 == *id)?.1))
+    }
+
+    fn watch(&self, id: Id) {
+        lock(&self.state.watched).insert(id, self.service.now().time + WATCH_TIME);
+        self.state.changed.notify_one();
+    }
+
+    /// Asks each watched board once.
+    async fn probe_all(&self) {
+        let (now, boards) = (self.service.now().time, self.list().await);
+        let boards = boards.unwrap_or_default();
+        let mut due = Vec::new();
+        lock(&self.state.watched).retain(|id, until| {
+            let board = boards.iter().find(|it| it.id == *id && now < *until);
+            due.extend(board.and_then(|it| Some((it.id, it.endpoint?))));
+            board.is_some()
+        });
+        let probes = due.iter().map(|(id, endpoint)| self.follow(*id, *endpoint));
+        join_all(probes).await;
+        self.save().await;
+    }
+
+    async fn follow(&self, id: Id, endpoint: SocketAddr) {
+        let Some(progress) = self.probe(endpoint).await else {
+            return;
+        };
+        match progress.has_ended() {
+            true => drop(lock(&self.state.watched).remove(&id)),
+            false => self.watch(id),
+        }
+        if self.progress_of(&id) != Some(progress) {
+            lock(&self.state.unsaved).insert(id, progress);
+        }
+    }
+
+    async fn probe(&self, endpoint: SocketAddr) -> Option<Progress> {
+        let post = Post {
+            url: Url::parse(&format!("http://{endpoint}/")).ok()?,
+            request: Request::new("GET", "/".into(), Vec::new(), Vec::new()).ok()?,
+            certificate: None,
+            time_max: PROBE_TIME_MAX,
+        };
+        let response = self.service.env().devices.post(post).await.ok()?;
+        Progress::from_word(response.headers.get(&PROGRESS_FIELD.to_lowercase())?)
+    }
+
+    async fn save(&self) {
+        let unsaved = lock(&self.state.unsaved).clone();
+        if unsaved.is_empty() || self.service.check_confirmed().is_err() {
+            return;
+        }
+        let mut all = self.stored();
+        all.retain(|(id, _)| !unsaved.contains_key(id));
+        all.extend(unsaved);
+        all.drain(..all.len().saturating_sub(STORED_MAX));
+        let settings = self.service.settings();
+        if settings.replace(Some(Erasures(all))).await.is_ok() {
+            lock(&self.state.unsaved).clear();
+        }
+    }
+}
+
+/// Follows the erasure of former boards. It sleeps while no board is watched.
+pub async fn run(service: Service) {
+    let former = service.former();
+    let unfinished = former.stored().into_iter().filter(|it| !it.1.has_ended());
+    unfinished.for_each(|(id, _)| former.watch(id));
+    loop {
+        while lock(&former.state.watched).is_empty() {
+            former.state.changed.notified().await;
+        }
+        tokio::join!(Box::pin(former.probe_all()), service.sleep(PROBE_INTERVAL));
+    }
+}
