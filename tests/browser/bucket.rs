@@ -469,7 +469,7 @@ fn keys_update_within_a_second_and_keep_their_expiry() {
         });
         let browser = Browser::start();
         browser.open(&ring.board(0).view("data"));
-        browser.wait_for_text("#items", "expires after 15 min");
+        browser.wait_for_text("#items", "expires in 14 min");
         let mut lags: Vec<Duration> = (0..5)
             .map(|round| {
                 let item = json!({"key": "lamp", "value": format!("round {round}")});

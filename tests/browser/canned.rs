@@ -213,7 +213,7 @@ fn exchange(mut stream: TcpStream, state: &Mutex<CannedState>) -> std::io::Resul
             ("application/json", answer.to_string())
         }
         path => {
-            let name = path.strip_prefix("/presentation/").unwrap_or_default();
+            let name = path.split(['/', '?']).nth(2).unwrap_or_default();
             let asset = web::assets().iter().find(|asset| asset.name == name);
             let asset = asset.unwrap_or_else(|| panic!("the page asks for {path}"));
             (asset.content_type, asset.text.to_owned())

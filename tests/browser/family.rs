@@ -134,8 +134,7 @@ fn set_up(browser: &Browser, root: &Path) {
         browser.fill("#field-disk", label.split(' ').nth(1).unwrap());
         browser.save_form();
         if board == "pi1" {
-            wait_long(browser, "#setup", "Log in to continue");
-            next_step(browser, "Log in");
+            wait_long(browser, "#door[open]", "Log in again");
             browser.fill("#door-password", "correct horse");
             browser.click("#door-go");
         }

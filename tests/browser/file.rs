@@ -493,9 +493,8 @@ fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
             }
             let (canned, browser) = (CannedBoard::serve(state), Browser::start());
             browser.open(&format!("{}#/data/files", canned.page()));
-            browser.wait_for_text("#space-state", "cellar · 1 TB more with one replica");
-            let replicas =
-                "50 GB with three replicas · 850 GB with two replicas · no room on attic";
+            browser.wait_for_text("#space-state", "cellar · 1 TB more with one copy");
+            let replicas = "50 GB with three copies · 850 GB with two copies · no room on attic";
             browser.wait_for_text("#space-replicas", replicas);
             let text = browser.text("#space-state");
             assert_eq!(
@@ -505,7 +504,7 @@ fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
             );
             browser.go("overview");
             let text = browser.text("#banner");
-            assert_eq!(text.contains("Accept two replicas"), !is_accepted, "{text}");
+            assert_eq!(text.contains("Accept two copies"), !is_accepted, "{text}");
             assert_eq!(text.contains("Give attic a disk"), !is_accepted, "{text}");
             browser.assert_console_clean();
         }

@@ -190,7 +190,7 @@ fn pair_at_home(browser: &Browser, router: &Router) -> String {
 
 /// The sheet stays the same, and the keeper gets the key under the new password.
 fn change_password(browser: &Browser, home: &Node, key: &str) {
-    browser.click("#reader-act");
+    browser.click("#account-password");
     browser.fill("#door-password", PASSWORD);
     browser.fill("#door-new", LAST_PASSWORD);
     browser.fill("#door-again", LAST_PASSWORD);
@@ -223,6 +223,7 @@ fn renew_sheet(browser: &Browser, Sheet { bucket, .. }: &Sheet) {
     );
     assert!(!browser.text("main").contains("Join them"));
     browser.go("backups");
+    browser.click("#computer-rows summary");
     browser.wait_for_text("#computer-rows", "At aunt");
     choose(browser, &format!("Recovery sheet: {bucket}"));
     browser.wait_for_text("#sheet", "the copy at aunt");

@@ -148,7 +148,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
             "document.getElementById('file-notice').hidden",
         );
         empty_trash(&browser, Some("when the undone change began"));
-        empty_trash(&browser, Some("files of the whole bucket"));
+        empty_trash(&browser, Some("files of the whole top folder"));
         let versions = board.call("list_versions", json!(["photos"])).unwrap();
         assert_eq!(versions["versions"].as_array().unwrap().len(), NAMES.len());
         wait_for_rows(&browser, &NAMES);

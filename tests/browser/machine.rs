@@ -74,9 +74,7 @@ fn board_is_retired_after_a_question_and_no_view_probes_a_disk() {
         browser.wait("the state of the data", "sent.includes('get_data_state')");
         let versions = "0.1.0 on board-000; 0.2.0+3fa9c1d on board-001";
         browser.wait_for_text("#image-versions", versions);
-        browser.click("#retire-board");
-        browser.wait_for_text("#form-title", "Retire a board");
-        browser.click("#form-go");
+        browser.click("[aria-label='Retire board-001']");
         browser.wait_for_text("#sure-texts", "leaves the ring");
         assert_eq!(browser.run("return sent.includes('retire_board')"), false);
         browser.click("#sure-go");
@@ -93,16 +91,9 @@ fn page_says_when_a_retired_board_has_left() {
         for own in [false, true] {
             let (mut ring, browser) = (Ring::of(&["attic", "cellar"]), Browser::start());
             browser.open(&ring.board(0).view("boards"));
-            browser.wait_for_text("#machines", "cellar");
-            browser.click("#retire-board");
-            browser.wait_for_text("#form-title", "Retire a board");
-            browser.run(&format!(
-                "const list = document.querySelector('#field-board');
-                 const isChosen = (it) => it.text.includes('this') === {own};
-                 list.value = [...list.options].find(isChosen).value"
-            ));
-            browser.click("#form-go");
-            browser.wait_for_text("#sure-title", if own { "attic" } else { "cellar" });
+            let name = if own { "attic" } else { "cellar" };
+            browser.click(&format!("[aria-label='Retire {name}']"));
+            browser.wait_for_text("#sure-title", name);
             browser.click("#sure-go");
             browser.wait_for_text("#notice-texts", "It has left the ring");
         }
@@ -120,9 +111,7 @@ fn board_is_erased_only_once_its_name_is_typed_and_a_failure_is_shown() {
             "const send = fetch; window.sent = '';
              window.fetch = (to, it) => { window.sent += it?.body; return send(to, it); }",
         );
-        browser.click("#erase-board");
-        browser.wait_for_text("#form-title", "Erase a board");
-        browser.click("#form-go");
+        browser.click("[aria-label='Erase board-000']");
         browser.wait_for_text("#form-fields", "Up to 9 MB are lost.");
         browser.capture_page("erase-board", None);
         browser.fill("#field-board", "cellar");
@@ -155,9 +144,7 @@ fn erasure_links_to_its_progress_once_the_board_has_stopped() {
                return send(to, it);
              }",
         );
-        browser.click("#erase-board");
-        browser.wait_for_text("#form-title", "Erase a board");
-        browser.click("#form-go");
+        browser.click("[aria-label='Erase board-000']");
         browser.wait_for_text("#form-fields", "Type attic to confirm");
         browser.fill("#field-board", "attic");
         browser.click("#form-go");

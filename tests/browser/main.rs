@@ -18,6 +18,7 @@ mod fire;
 mod first_hour;
 mod history;
 mod hostile;
+mod job;
 mod large;
 mod layout;
 mod machine;

@@ -72,7 +72,11 @@ pub fn back_up(browser: &Browser, root: &Path) -> String {
 }
 
 fn open(browser: &Browser, password: &str) {
-    browser.click("#computer-rows [aria-label^='Open']");
+    browser.wait_for_text("#computer-rows button.strong", "Open");
+    inspect(browser, "card");
+    let height = browser.run("return document.querySelector('#computer-rows li').offsetHeight");
+    assert!(height.as_u64().unwrap() < 844 / 3, "{height}");
+    browser.click("#computer-rows .days button");
     browser.wait_for_text("#form[open]", "This board sees the password");
     browser.fill("#field-password", "correct horse");
     browser.click("#form-go");
@@ -107,6 +111,10 @@ fn download_each_version(browser: &Browser, root: &Path) {
     browser.click("#notice-close");
     press(browser, "Show the folder of Résumé.txt");
     browser.wait_for_text("#opened-rows", "tax.txt");
+    browser.command("POST", "/back", &json!({}));
+    browser.wait_for_text("#opened-crumbs", "Found on all days");
+    press(browser, "Show the folder of Résumé.txt");
+    browser.wait_for_text("#opened-rows", "tax.txt");
     browser.click("#opened-system option[value=windows]");
     let link = browser.run("return document.getElementById('opened-zip').href");
     assert!(link.to_string().contains("system=windows"), "{link}");
@@ -132,7 +140,9 @@ fn view_a_picture(browser: &Browser) {
         "the picture",
         "document.querySelector('#viewer img').naturalWidth > 0",
     );
-    browser.click("#viewer-close");
+    browser.command("POST", "/back", &json!({}));
+    browser.wait("the folder", "!document.getElementById('viewer').open");
+    assert!(browser.text("#opened-crumbs").contains("Pictures"));
 }
 
 #[test]

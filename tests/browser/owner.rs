@@ -126,9 +126,8 @@ fn visitor_is_read_only_and_owner_claims_and_logs_in_over_https() {
         browser.capture_page("owner", Some(700));
 
         browser.click("#reader-act");
-        browser.wait("the account", LOGIN_OPEN);
         browser.capture_viewport("account");
-        browser.click("#door-other");
+        browser.click("#account-leave");
         browser.wait("logged out", &has_role("read only"));
         assert_eq!(browser.run(&format!("return {CAN_WRITE}")), false);
         assert_eq!(put(&browser)["error"]["code"], -32002);
@@ -178,9 +177,7 @@ fn private_ring_shows_only_login_to_visitors() {
         assert!(put(&browser)["result"].is_object());
         browser.capture_page("private", Some(700));
 
-        browser.click("#reader-act");
-        browser.wait("the account", LOGIN_OPEN);
-        browser.click("#door-other");
+        browser.click("#account-leave");
         let locked = "document.getElementById('locked')?.checkVisibility() && \
                       document.getElementById('reader-act').checkVisibility()";
         browser.wait("the login page", locked);
@@ -431,7 +428,7 @@ fn first_password_names_the_offline_board_that_it_leaves_out() {
         browser.open(&ring.board(0).page());
         browser.wait_for_text("#banner", "attic is offline");
         browser.click("#reader-act");
-        browser.wait_for_text("#door-note", "Offline, and so not included: attic.");
+        browser.wait_for_text("#door-boards", "Offline, and so not included: attic.");
         browser.fill("#door-code", &claim_code(&mut ring));
         for field in ["#door-new", "#door-again"] {
             browser.fill(field, PASSWORD);

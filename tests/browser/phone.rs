@@ -62,7 +62,7 @@ fn each_phone_gets_a_private_bucket_and_its_card_ends_only_by_retire() {
 
         call(browser, "remove_object", json!([second, "IMG_0001.jpg"]));
         call(browser, "remove_bucket", json!([second]));
-        browser.wait_for_text("#computer-rows", "Its bucket was removed");
+        browser.wait_for_text("#computer-rows", "Its folder was removed");
         press(browser, &format!("Repair: {second}"));
         browser.wait_for_text("#notice[open]", "as Removed");
         browser.click("#notice-close");

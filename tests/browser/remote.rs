@@ -11,10 +11,15 @@ use roundel_test_support::client::Client;
 
 use crate::process::{DEADLINE, Ring};
 
+pub const OWNER_CODE: &str = "0123-4567";
+
+/// Work on the boards' host.
+type Task = Box<dyn FnOnce(&mut Ring) + Send>;
+
 /// A board that runs from a fresh SD card in its own network namespace, until it is dropped.
 pub struct RemoteBoard {
     /// The board's thread ends when this is dropped, and the board with it.
-    running: Option<Sender<()>>,
+    running: Option<Sender<Task>>,
     thread: Option<JoinHandle<()>>,
     pub data_dir: PathBuf,
 }
@@ -29,7 +34,7 @@ impl RemoteBoard {
     pub fn start_ring(names: &'static [&str]) -> Self {
         let laptop = gettid();
         let (started, is_started) = channel();
-        let (running, is_running) = channel::<()>();
+        let (running, is_running) = channel::<Task>();
         let thread = thread::spawn(move || {
             unshare(CloneFlags::CLONE_NEWNET).expect("root may make namespaces");
             ip(&[
@@ -39,14 +44,13 @@ impl RemoteBoard {
                 "link set lan0 up",
             ]);
             started.send(PathBuf::new()).expect("the laptop waits");
-            is_running
-                .recv()
-                .expect("the laptop's end of the cable is up");
-            let ring = Ring::with_owner_code("lan0", names, "0123-4567");
+            let first = is_running.recv();
+            drop(first.expect("the laptop's end of the cable is up"));
+            let mut ring = Ring::with_owner_code("lan0", names, OWNER_CODE);
             started
                 .send(ring.boards()[0].data_dir())
                 .expect("the laptop waits");
-            let _ = is_running.recv();
+            is_running.iter().for_each(|task| task(&mut ring));
         });
         is_started.recv().expect("the cable is there");
         // An IPv6 address that appears later would make the browser abort its requests.
@@ -55,12 +59,21 @@ impl RemoteBoard {
             "address add 10.0.0.2/24 dev lan1",
             "link set lan1 up",
         ]);
-        running.send(()).expect("the board waits");
+        running.send(Box::new(|_| ())).expect("the board waits");
         RemoteBoard {
             data_dir: is_started.recv().expect("the board runs"),
             running: Some(running),
             thread: Some(thread),
         }
+    }
+
+    /// Runs `task` on the boards' host.
+    pub fn with<T: Send + 'static>(&self, task: impl FnOnce(&mut Ring) -> T + Send + 'static) -> T {
+        let (done, result) = channel();
+        let task = move |ring: &mut Ring| drop(done.send(task(ring)));
+        let running = self.running.as_ref().expect("it is not dropped");
+        running.send(Box::new(task)).expect("the boards run");
+        result.recv().expect("the task has ended")
     }
 
     /// Returns a client without credentials.

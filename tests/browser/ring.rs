@@ -315,13 +315,13 @@ fn page_reconnects_after_board_restart() {
             "document.getElementById('link').innerText === 'live'",
         );
         browser.run("window.before = true");
+        browser.go("data");
         ring.board(0).kill();
         browser.wait(
             "it says so",
             "document.getElementById('link').innerText === 'reconnecting'",
         );
         browser.wait_for_text("#strip", "does not answer");
-        browser.go("data");
         browser.fill("#browse-text", "anything");
         browser.click("#browse-get");
         browser.wait(
@@ -334,11 +334,13 @@ fn page_reconnects_after_board_restart() {
             "{fault}"
         );
         browser.capture_page("reconnecting", Some(900));
+        browser.go("files");
         ring.board(0).start();
         let took = browser.wait(
             "it goes on by itself",
             "document.getElementById('link').innerText === 'live'",
         );
+        browser.wait_for_text("#file-empty", "No files");
         browser.go("boards");
         println!("the page was live again {took:?} after its board was started");
         browser.wait(
@@ -439,7 +441,7 @@ fn offline_board_can_be_removed_from_page() {
         browser.go("overview");
         browser.wait_for_text("#banner > :last-child > button", "Add a board");
         browser.click("#banner > :last-child summary");
-        browser.wait_for_text("#banner", "attic was removed, so two replicas are left");
+        browser.wait_for_text("#banner", "attic was removed, so two copies are left");
         assert!(!browser.text("#banner").contains("--forget"));
         browser.click("#banner > :last-child details button");
         browser.wait_for_text("#sure-title", "Accept the smaller ring?");

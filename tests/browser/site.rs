@@ -206,7 +206,7 @@ fn rows_of_a_large_ring_say_what_is_missing_readable_and_skipped() {
         let (board, browser) = (CannedBoard::serve(state), &Browser::start());
         browser.open(&board.page());
         browser.go("sites");
-        browser.wait_for_text(CARDS, "110 buckets, keys and scripts (1 not complete)");
+        browser.wait_for_text(CARDS, "110 folders, keys and scripts (1 not complete)");
         let shown = browser.text(CARDS);
         for part in [
             "aunt can still read b007. Encryption begins once aunt is updated.",

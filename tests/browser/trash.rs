@@ -70,7 +70,7 @@ fn removal_does_not_ask_and_restore_brings_back_exactly_its_files() {
         restore("3 files removed", "3 files restored");
         browser.click("#file-crumbs a");
         press(&browser, "Remove photos");
-        restore("Removed the bucket photos", "3 files restored");
+        restore("Removed the folder photos", "3 files restored");
         press(&browser, "Open photos");
         press(&browser, "Open trip/");
         wait_for_rows(&browser, &["1", "2"]);
@@ -95,7 +95,7 @@ fn row_of_a_removed_bucket_leads_to_its_files() {
         remove();
         press(&browser, "Open photos");
         wait_for_rows(&browser, &["trip/", "a.txt"]);
-        browser.wait_for_text("#file-notice", "This bucket was removed");
+        browser.wait_for_text("#file-notice", "This folder was removed");
         browser.wait_for_text("#file-range", "2 items");
         assert_eq!(browser.text("#file-fault"), "");
         assert_eq!(download(&browser, "a.txt"), "a.txt");

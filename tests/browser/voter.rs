@@ -32,7 +32,7 @@ fn page_lists_voters_and_reports_lost_quorum() {
 }
 
 #[test]
-fn casting_voter_warns_of_unplugging_and_strong_key_shows_revision() {
+fn casting_voter_warns_of_unplugging_and_strong_key_shows_its_time() {
     exclusive(|| {
         let mut ring = Ring::of(&["attic", "cellar"]);
         let casting = until("a casting vote", DEADLINE, || {
@@ -50,6 +50,7 @@ fn casting_voter_warns_of_unplugging_and_strong_key_shows_revision() {
         browser.open(&ring.board(casting).page());
         browser.wait_for_text("#health-unplug", "yes, but strong keys and locks");
         browser.go("data");
-        browser.wait_for_text("#items", "at revision 1");
+        let written = "document.querySelector('#items [data-head=Written]').innerText";
+        browser.wait("a time", &format!(r"/^\d\d:\d\d:\d\d/.test({written})"));
     });
 }

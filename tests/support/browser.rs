@@ -204,7 +204,10 @@ impl Browser {
     pub fn wait_for_text(&self, selector: &str, text: &str) {
         until(text, DEADLINE, || {
             let shown = self.text(selector);
-            shown.contains(text).then_some(()).ok_or(shown)
+            shown.contains(text).then_some(()).ok_or_else(|| {
+                let dialog = self.text("dialog[open]");
+                format!("{selector} has {shown:?}, and the open dialog {dialog:?}")
+            })
         });
     }
 
@@ -229,13 +232,15 @@ impl Browser {
         })
     }
 
-    /// Clicks an element, after scrolling it out from under the page's header as a user would.
+    /// Clicks an element, after opening its menu and scrolling it out from under the page's header.
     /// WebDriver aims first and clicks later. A click that misses because a banner has moved the
     /// element in between is withheld from the page, and repeated.
     pub fn click(&self, selector: &str) {
         let aim = format!(
             "const aimed = document.querySelector({selector:?});
             if (!aimed || aimed.disabled) return false;
+            const toggle = aimed.closest('.menu > div')?.previousElementSibling;
+            if (!aimed.checkVisibility() && toggle?.checkVisibility()) toggle.click();
             aimed.scrollIntoView({{block: 'center', behavior: 'instant'}});
             window.missed = false;
             window.aiming = new AbortController();

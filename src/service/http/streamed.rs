@@ -15,6 +15,7 @@ use crate::file::FileError;
 use crate::front::FrontEnds;
 use crate::principal::{Refusal, refuse};
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
+use crate::web::sentence_page;
 
 const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not accepted for \
     files; create a token with `roundel key token` and send it over https://, or use \
@@ -24,6 +25,12 @@ const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not
 /// [`Service::handle`]. `authorization` is the value of that header field.
 pub fn is_streamed(front_ends: &FrontEnds, authorization: Option<&str>, target: &str) -> bool {
     is_file_path(path(target)) || front_ends.stream_route(authorization, target).is_some()
+}
+
+/// Returns whether a person has followed a link. A program does not ask for HTML.
+fn is_page_visit(request: &StreamRequest) -> bool {
+    let accepted = request.header("accept").unwrap_or_default();
+    request.head.method == "GET" && accepted.starts_with("text/html")
 }
 
 impl Service {
@@ -102,6 +109,9 @@ impl Service {
         match handled {
             Err(Rejection::Failed(FileError::Object(error @ ObjectError::Full(_)))) => {
                 refuse(507, Box::pin(self.explain_full(&error.to_string())).await)
+            }
+            Err(Rejection::Refused(status, reason)) if is_page_visit(&request) => {
+                Ok(sentence_page(status, &reason).into())
             }
             handled => Ok(handled.unwrap_or_else(|rejection| self.reject(rejection))),
         }

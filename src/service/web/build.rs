@@ -12,16 +12,33 @@ use zopfli::{Format, Options};
 
 /// The folder of the page's sources, relative to the crate.
 const SOURCES: &str = "web/assets";
-/// The JavaScript modules. Each comes after those that it imports.
-const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
-    health.js owner.js failover.js authority.js erasure.js revocation.js key.js space.js check.js \
-    retirement.js software.js rollout.js machine.js board.js published.js \
-    cards.js image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js \
-    bucket.js privacy.js inventory.js notify.js retention.js repository.js access.js object.js \
-    restic.js snapshot.js unlock.js drive.js sheet.js computer.js computers.js total.js summary.js \
-    setup.js listing.js viewer.js job.js transfer.js equal.js undo.js upload.js change.js \
-    earlier.js menu.js exif.js thumbnail.js row.js file.js version.js opened.js site-form.js \
-    site-key.js site-copy.js site-state.js site.js remedy.js verdict.js page.js";
+/// The scripts, each with its modules. A module comes after those that it imports.
+const SCRIPTS: [(&str, &str); 5] = [
+    (
+        "page.js",
+        "wire.js word.js dom.js dialog.js router.js menu.js ring.js lookup.js activity.js \
+         health.js owner.js failover.js authority.js erasure.js revocation.js key.js space.js \
+         check.js retirement.js software.js rollout.js machine.js roster.js board.js published.js \
+         cards.js image.js message.js run.js zone.js backup.js privacy.js inventory.js notify.js \
+         retention.js repository.js access.js object.js restic.js snapshot.js unlock.js drive.js \
+         sheet.js computer.js calendar.js computers.js total.js summary.js setup.js job.js undo.js \
+         remedy.js verdict.js page.js",
+    ),
+    (
+        "files.js",
+        "listing.js viewer.js transfer.js equal.js upload.js change.js earlier.js exif.js \
+         thumbnail.js row.js file.js version.js opened.js",
+    ),
+    ("keys.js", "expiry.js merged.js editor.js bucket.js"),
+    (
+        "automations.js",
+        "rule.js script-help.js script-editor.js script.js",
+    ),
+    (
+        "sites.js",
+        "site-form.js site-key.js site-copy.js site-state.js site.js",
+    ),
+];
 
 fn read(name: &str) -> Result<String, String> {
     let path = Path::new(SOURCES).join(name);
@@ -46,23 +63,29 @@ fn scripts(extension: &str) -> Result<String, String> {
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={SOURCES}");
-    let modules = MODULES.split(' ').map(|name| Ok((name, read(name)?)));
-    let modules: Vec<(&str, String)> = modules.collect::<Result<_, String>>()?;
+    let mut sources = Vec::new();
+    for (file, names) in SCRIPTS {
+        let modules = names.split(' ').map(|name| Ok((name, read(name)?)));
+        sources.push((file, modules.collect::<Result<_, String>>()?));
+    }
+    let linked = SCRIPTS
+        .map(|it| it.0)
+        .into_iter()
+        .zip(bundle::link(&sources)?);
     let output = env::var_os("OUT_DIR").ok_or("Cargo has not set OUT_DIR")?;
     // More iterations gain little, and slow every build down.
     let options = Options {
         iteration_count: NonZeroU64::MIN,
         ..Options::default()
     };
-    for (name, text) in [
-        ("page.js", bundle::link(&modules)?),
+    for (name, text) in linked.chain([
         ("backup-sh.json", scripts("sh")?),
         ("backup-ps1.json", scripts("ps1")?),
         ("page.css", bundle::strip(&read("page.css")?)),
         ("page.html", bundle::strip(&read("page.html")?)),
         ("plain.css", read("plain.css")?),
         ("roundel.svg", read("roundel.svg")?),
-    ] {
+    ]) {
         let mut gzipped = Vec::new();
         zopfli::compress(options, Format::Gzip, text.as_bytes(), &mut gzipped)?;
         fs::write(Path::new(&output).join(format!("{name}.gz")), gzipped)?;

@@ -1,17 +1,57 @@
-//! Joins the page's JavaScript modules into one file, and strips comments and indentation.
+//! Joins the page's JavaScript modules into a few files, and strips comments and indentation.
 //!
 //! A board serves each request over its own TLS connection, so one file loads much faster than
-//! thirty.
+//! thirty. The first script has what the Overview needs. Each other one is loaded by the first
+//! `import('./NAME')` of one of its modules.
 //!
 //! The modules use a subset of JavaScript's syntax: an import is one line, `import * as a from` or
 //! `import { a, b as c } from`; an export is a declaration at the start of a line; no string or
-//! comment that follows code spans lines; and a module comes after those that it imports.
+//! comment that follows code spans lines; and a module comes after those that it imports, which are
+//! in its own script or in the first.
 
-/// Returns one script that runs these modules, given by file name and text, in order. Fails if an
-/// import or export has another syntax, or is not of an earlier module.
-pub(super) fn link(modules: &[(&str, String)]) -> Result<String, String> {
-    let mut script = String::from("const modules={};\n");
-    for (index, (name, text)) in modules.iter().enumerate() {
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// The file name of a script, and its modules by file name and text.
+pub(super) type Script<'a> = (&'a str, Vec<(&'a str, String)>);
+
+/// A browser remembers a failed import, so each attempt has its own URL. After an update, the board
+/// has the scripts of another build, which do not fit the first one.
+const LOADER: &str = "const modules={};let attempts=0;\n\
+    const loadModule=async(name,file)=>{if(!modules[name]){\n\
+    const script=await import(`./${file}?${attempts++}`);\n\
+    if(script.build!==build){location.reload();await new Promise(()=>{})}\n\
+    if(!modules[name])script.link(modules)}return modules[name]};\n";
+
+/// Returns the text of each script. Fails if an import or export has another syntax, or is not of
+/// an earlier module.
+pub(super) fn link(scripts: &[Script<'_>]) -> Result<Vec<String>, String> {
+    let mut hasher = DefaultHasher::new();
+    scripts.hash(&mut hasher);
+    let build = format!("export const build='{:x}';\n", hasher.finish());
+    let [(_, first), others @ ..] = scripts else {
+        return Ok(Vec::new());
+    };
+    let mut main = format!("{build}{LOADER}{}", join(first, &[])?);
+    let mut texts = Vec::new();
+    for (file, modules) in others {
+        for (name, _) in modules {
+            let loading = format!("loadModule('{name}','{file}')");
+            main = main.replace(&format!("import('./{name}')"), &loading);
+        }
+        let body = join(modules, first)?;
+        texts.push(format!(
+            "{build}export function link(modules){{\n{body}}}\n"
+        ));
+    }
+    texts.insert(0, main);
+    Ok(texts)
+}
+
+/// Returns the code that runs these modules in order, once those of `loaded` have run.
+fn join(modules: &[(&str, String)], loaded: &[(&str, String)]) -> Result<String, String> {
+    let mut script = String::new();
+    let mut earlier = Vec::from_iter(loaded.iter().map(|(name, _)| *name));
+    for (name, text) in modules {
         let (mut body, mut exports) = (String::new(), Vec::new());
         for line in code_lines(text) {
             let declaration = line.strip_prefix("export ");
@@ -21,9 +61,7 @@ pub(super) fn link(modules: &[(&str, String)]) -> Result<String, String> {
             }
             let invalid = || format!("{name} must import an earlier module, in one line: {line}");
             match line.strip_prefix("import ") {
-                Some(import) => {
-                    body += &rewrite_import(import, &modules[..index]).ok_or_else(invalid)?
-                }
+                Some(import) => body += &rewrite_import(import, &earlier).ok_or_else(invalid)?,
                 None => body += declaration.unwrap_or(line),
             }
             body.push('\n');
@@ -31,6 +69,7 @@ pub(super) fn link(modules: &[(&str, String)]) -> Result<String, String> {
         let exports = exports.join(",");
         script.extend(["modules['", name, "']=(()=>{\n", &body]);
         script.extend(["return{", &exports, "}})();\n"]);
+        earlier.push(name);
     }
     Ok(script)
 }
@@ -59,14 +98,14 @@ fn declared_name(declaration: &str) -> Option<&str> {
     name.filter(|it| !it.starts_with(['[', '{']))
 }
 
-fn rewrite_import(import: &str, earlier: &[(&str, String)]) -> Option<String> {
+fn rewrite_import(import: &str, earlier: &[&str]) -> Option<String> {
     let (bindings, file) = import.split_once(" from './")?;
     let bindings = match bindings.strip_prefix("* as ") {
         Some(name) => name.to_owned(),
         None => bindings.replace(" as ", ":").replace(' ', ""),
     };
     let file = file.strip_suffix("';")?;
-    let is_earlier = earlier.iter().any(|(name, _)| *name == file);
+    let is_earlier = earlier.contains(&file);
     is_earlier.then(|| format!("const {bindings}=modules['{file}'];"))
 }
 
@@ -80,8 +119,8 @@ mod tests {
         let second = "import * as m from './a.js';\nimport { a, b as c } from './a.js';\n  \
                       /** @type {X} */ (m).b();\n";
         assert_eq!(
-            link(&[("a.js", first.into()), ("b.js", second.into())]).unwrap(),
-            "const modules={};\nmodules['a.js']=(()=>{\nconst a = 1;\nasync function* b() {}\n\
+            join(&[("a.js", first.into()), ("b.js", second.into())], &[]).unwrap(),
+            "modules['a.js']=(()=>{\nconst a = 1;\nasync function* b() {}\n\
              return{a,b}})();\nmodules['b.js']=(()=>{\nconst m=modules['a.js'];\n\
              const {a,b:c}=modules['a.js'];\n(m).b();\nreturn{}})();\n"
         );
@@ -94,14 +133,29 @@ mod tests {
             "import {\n a } from './a.js';",
         ] {
             let modules = [("a.js", ""), ("b.js", import), ("c.js", "")];
-            let error = link(&modules.map(|(name, text)| (name, text.into()))).unwrap_err();
+            let error = join(&modules.map(|(name, text)| (name, text.into())), &[]).unwrap_err();
             assert!(error.starts_with("b.js must import"), "{error}");
         }
     }
 
     #[test]
+    fn later_script_is_loaded_on_demand_and_imports_only_from_the_first() {
+        let script = |file, name, text: &str| (file, vec![(name, text.to_owned())]);
+        let mut scripts = vec![
+            script("page.js", "a.js", "import('./b.js');"),
+            script("one.js", "b.js", "import * as a from './a.js';"),
+        ];
+        let texts = link(&scripts).unwrap();
+        assert!(texts[0].contains("loadModule('b.js','one.js');"));
+        assert!(!texts[0].contains("modules['b.js']="));
+        assert_eq!(texts[0].lines().next(), texts[1].lines().next());
+        scripts.push(script("two.js", "c.js", "import * as b from './b.js';"));
+        assert!(link(&scripts).unwrap_err().starts_with("c.js must import"));
+    }
+
+    #[test]
     fn export_of_a_pattern_is_refused() {
-        let error = link(&[("a.js", "export const [a, b] = c;".into())]).unwrap_err();
+        let error = join(&[("a.js", "export const [a, b] = c;".into())], &[]).unwrap_err();
         assert!(error.starts_with("a.js must export"), "{error}");
     }
 

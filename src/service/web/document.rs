@@ -42,6 +42,20 @@ pub(super) fn locked(env: &Environment, session: &str) -> String {
     })
 }
 
+/// Renders an error's reason as a document. A client outside the LAN could get no style sheet.
+pub(super) fn sentence(reason: &str) -> String {
+    let mut letters = reason.chars();
+    let first = letters.next().into_iter().flat_map(char::to_uppercase);
+    format!(
+        "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
+         <meta name=\"color-scheme\" content=\"light dark\">\n\
+         <title>This link does not work</title>\n\
+         <main><h1>This link does not work</h1>\n<p>{}.</p></main>\n",
+        escaped(&String::from_iter(first.chain(letters)))
+    )
+}
+
 /// Copies the template, and calls `write` to replace each placeholder.
 fn render(write: impl Fn(&mut String, &str)) -> String {
     let mut page = String::with_capacity(TEMPLATE.len() + 8 * 1_024);

@@ -24,8 +24,12 @@ macro_rules! embedded {
 /// The template of the document.
 pub(super) static DOCUMENT: Embedded = embedded!("page.html", "text/html; charset=utf-8");
 /// The files that are served as they are.
-pub(super) static FILES: [Embedded; 6] = [
+pub(super) static FILES: [Embedded; 10] = [
     embedded!("page.js", "text/javascript; charset=utf-8"),
+    embedded!("files.js", "text/javascript; charset=utf-8"),
+    embedded!("keys.js", "text/javascript; charset=utf-8"),
+    embedded!("automations.js", "text/javascript; charset=utf-8"),
+    embedded!("sites.js", "text/javascript; charset=utf-8"),
     embedded!("page.css", "text/css; charset=utf-8"),
     embedded!("plain.css", "text/css; charset=utf-8"),
     embedded!("roundel.svg", "image/svg+xml"),

@@ -48,7 +48,7 @@ pub struct Asset {
 }
 
 /// Decompressed at the first request, so that a board that nobody looks at keeps no copy in memory.
-static ASSETS: LazyLock<[Asset; 6]> = LazyLock::new(|| FILES.each_ref().map(Asset::new));
+static ASSETS: LazyLock<[Asset; 10]> = LazyLock::new(|| FILES.each_ref().map(Asset::new));
 
 impl Asset {
     fn new(file: &Embedded) -> Self {
@@ -108,6 +108,12 @@ pub(crate) fn is_asset(path: &str) -> bool {
 /// Returns the document's template, before a board's state is filled in.
 pub fn template() -> &'static str {
     &document::TEMPLATE
+}
+
+/// Returns a page with one sentence, which tells a person why a link leads nowhere.
+pub(crate) fn sentence_page(status: u16, reason: &str) -> Answer {
+    let answer = Answer::new(status, DOCUMENT.content_type, document::sentence(reason));
+    with_security_headers(answer).with("Cache-Control", "no-store")
 }
 
 /// Adds the security headers that restrict what a browser does with a response.
@@ -196,10 +202,12 @@ impl Service {
 mod tests {
     use super::*;
 
-    /// The limit for what a browser downloads of the page, in bytes.
-    const PAGE_BYTES_MAX: usize = 150_000;
+    /// The limit for what a browser downloads before it shows the Overview, in bytes.
+    const FIRST_LOAD_BYTES_MAX: usize = 150_000;
+    /// The same for the code of another view.
+    const VIEW_BYTES_MAX: usize = 30_000;
     /// The same for the scripts of the backup job on one system.
-    const SCRIPTS_BYTES_MAX: usize = 20_000;
+    const JOB_BYTES_MAX: usize = 20_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         let assets = assets().iter().map(|asset| (asset.name, asset.text));
@@ -207,20 +215,20 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_page_is_small() {
-        // Only the set-up of a backup fetches its scripts.
-        let (scripts, rest): (Vec<_>, _) = assets()
-            .iter()
-            .partition(|it| it.name.starts_with("backup-"));
-        assert!(
-            scripts
-                .iter()
-                .all(|it| it.gzipped.len() <= SCRIPTS_BYTES_MAX)
-        );
+    fn first_load_and_each_later_file_are_small() {
+        let is_first = |it: &&Asset| template().contains(&format!("/{}\"", it.name));
+        let (first, later): (Vec<_>, _) = assets().iter().partition(is_first);
+        for asset in later {
+            let bytes_max = match asset.name.starts_with("backup-") {
+                true => JOB_BYTES_MAX,
+                false => VIEW_BYTES_MAX,
+            };
+            assert!(asset.gzipped.len() <= bytes_max, "{}", asset.name);
+        }
         let bytes =
-            gzipped(template()).len() + rest.iter().map(|it| it.gzipped.len()).sum::<usize>();
+            gzipped(template()).len() + first.iter().map(|it| it.gzipped.len()).sum::<usize>();
         println!("a browser downloads {bytes} bytes");
-        assert!(bytes <= PAGE_BYTES_MAX, "{bytes}");
+        assert!(first.len() == 3 && bytes <= FIRST_LOAD_BYTES_MAX, "{bytes}");
     }
 
     #[test]

@@ -39,7 +39,7 @@ export function start() {
   byId('s3-new').onclick = () => newS3Key('');
   byId('share-end').onclick = () => ask('End all share links?', ['Every link that exists now stops working. You can make new ones.'],
     'End all', () => call('end_shares', {}));
-  byId('authority-get').onclick = () => authority.show(host()).catch((error) => report('access-fault', error.message));
+  byId('authority-get').onclick = () => authority.show(host()).catch((error) => report('access-fault', error));
   byId('hook-new').onclick = () => newHook();
   byId('key-download').onclick = () => ask('Download the cluster key?', [
     'Whoever has this file can administer the ring and add boards to it. Keep it with your backups.',
@@ -74,7 +74,7 @@ export async function load() {
     report('access-fault', '');
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    report('access-fault', error.message);
+    report('access-fault', error);
   }
 }
 
@@ -233,6 +233,7 @@ export async function makeBackupKey(bucket, scope) {
  * @returns {Promise<Key>}
  */
 export async function provide(bucket, days, makeKey) {
+  notify.checkDays(days);
   const key = await makeKey();
   let isCreated = false;
   try {

@@ -4,7 +4,7 @@ import { Failure, callText, elementsOf, membersOf, poll } from './wire.js';
 import * as owner from './owner.js';
 import { download } from './dom.js';
 import { ask } from './dialog.js';
-import { ABOUT } from './script.js';
+import { ABOUT } from './run.js';
 import { bytes, find, many, say } from './word.js';
 
 const PAGE_ITEMS = 100;

@@ -1,14 +1,10 @@
 // The table of boards: what each says of itself, asked of it through this board.
 
-import { call, poll } from './wire.js';
+import { poll } from './wire.js';
 import { bytes, called, count, duration, find, icon, labels, make, say, short, standingOf } from './word.js';
-import { button } from './dom.js';
-import { edit } from './dialog.js';
-import { chooseBoard } from './erasure.js';
-import { chooseRetiree } from './retirement.js';
-import * as key from './key.js';
 import * as machine from './machine.js';
 import * as owner from './owner.js';
+import * as roster from './roster.js';
 import * as router from './router.js';
 
 const ROWS_MAX = 25;
@@ -24,6 +20,7 @@ const figures = new Map();
 const shown = new Map();
 let nodes = [];
 let self = '';
+let selfName;
 let page = 0;
 let chosen = '';
 let heardAt = 0;
@@ -34,8 +31,6 @@ let carded = [];
 export function start() {
   find('boards-back').addEventListener('click', () => turn(page - 1));
   find('boards-on').addEventListener('click', () => turn(page + 1));
-  find('erase-board').addEventListener('click', () => chooseBoard(nodes, self));
-  find('retire-board').addEventListener('click', () => chooseRetiree(nodes, self));
   setTimeout(ask, 1000);
   setInterval(ask, ASK_MS);
   setInterval(() => { if (router.isShown('boards')) paint(); }, 1000);
@@ -47,19 +42,12 @@ export function want(boards) {
   carded = boards;
 }
 
-function rename(node) {
-  edit({
-    title: `Label for ${node.name}`,
-    fields: [{ name: 'label', label: 'Label', value: labels.get(node.hash), isOptional: true, hint: 'Any text, such as the room. Its name on the network stays the same.' }],
-    submit: ({ label }) => call('set_label', { node: node.hash, label }),
-  });
-}
-
 /** The boards of the cluster, as the feed tells of them. */
-export function show(state, hash) {
+export function show(state, node) {
   const known = new Set(nodes.map((node) => node.hash));
   nodes = [...state.nodes].sort((a, b) => (a.hash < b.hash ? -1 : 1));
-  self = hash;
+  self = node?.hash ?? '';
+  selfName = node?.name;
   heardAt = performance.now();
   const present = new Set(nodes.map((node) => node.hash));
   for (const id of figures.keys()) if (!present.has(id)) figures.delete(id);
@@ -87,13 +75,14 @@ function turn(to) {
 
 const onPage = () => nodes.slice(page * ROWS_MAX, (page + 1) * ROWS_MAX);
 
-/** A lone board whose disk has failed is in no ring, and its owner needs its disks most. */
-const withMachines = () => (nodes.length || !self ? onPage() : [{ hash: self, name: 'This board', alive: true }]);
+/** A board that has left, or whose disk has failed, is in no ring. Its owner still needs its disks and its menu. */
+const withMachines = () => [...onPage(), ...self && nodes.every((node) => node.hash !== self) ? [{ hash: self, name: selfName, alive: true, standing: 'in no ring' }] : []];
 
 /** Asks the boards that are in view, a few at a time. */
 export async function ask() {
   if (busy) return;
   busy = true;
+  if (router.isShown('boards')) roster.load().then(paint);
   const visible = router.isShown('boards') ? withMachines() : router.isShown('overview') ? carded : [];
   const waiting = visible.filter((node) => node.alive);
   const worker = async () => {
@@ -109,12 +98,10 @@ export async function ask() {
   paint();
 }
 
-function paint() {
+export function paint() {
   if (page * ROWS_MAX >= nodes.length) page = Math.max(0, Math.ceil(nodes.length / ROWS_MAX) - 1);
   const visible = onPage();
-  machine.show(withMachines(), nodes.length <= 1, statsOf);
-  find('erasure').hidden = !owner.rules();
-  find('retire-board').hidden = nodes.length < 2;
+  roster.show(withMachines(), nodes, self, statsOf);
   const several = nodes.length > ROWS_MAX;
   find('boards-pager').hidden = !several;
   find('boards-back').disabled = page === 0;
@@ -141,8 +128,7 @@ function blankRow() {
   const cells = HEADS.map((head, at) => make('td', {
     role: 'cell', 'data-head': head, class: at === 2 ? 'mono' : at > 3 ? 'number' : null,
   }));
-  return make('tr', { role: 'row' }, make('th', { role: 'rowheader', scope: 'row' }), ...cells,
-    make('td', { role: 'cell', class: 'acts' }));
+  return make('tr', { role: 'row' }, make('th', { role: 'rowheader', scope: 'row' }), ...cells);
 }
 
 function fill(row, node) {
@@ -172,10 +158,6 @@ function fill(row, node) {
   say(cells[6], bytes(counters.store_disk_bytes));
   say(cells[7], bytes(counters.store_free_bytes));
   say(cells[8], bytes(known?.memory_bytes));
-  const mayEdit = owner.rules();
-  once(cells[9], `${called(node)}${node.alive}${mayEdit}`, () => (mayEdit ? [
-    button('Label…', () => rename(node), 'plain', `Label ${called(node)}`),
-    node.alive ? null : button('Remove…', () => key.forget(node), 'plain', `Remove ${called(node)}`)] : []));
 }
 
 /** Fills a cell anew only when what it shows has changed. */

@@ -1,9 +1,10 @@
 // The bucket: items of the whole ring page by page, by a part of their keys, and one by its key.
 
 import { Failure, callText, elementsOf, membersOf } from './wire.js';
-import { bytes, count, cut, duration, find, keyText, make, many, moment, say } from './word.js';
-import { button } from './dom.js';
+import { bytes, count, cut, find, keyText, make, many, moment, say } from './word.js';
+import { button, report } from './dom.js';
 import * as editor from './editor.js';
+import * as expiry from './expiry.js';
 import * as merged from './merged.js';
 import * as owner from './owner.js';
 import * as lookup from './lookup.js';
@@ -32,16 +33,15 @@ let isStale = false;
 /** How many items the pages before this one have. */
 let before = [0];
 let shown = [];
+let isTiming = false;
 /** Items that are marked, by their keys. */
 const chosen = new Set();
 
 export function start() {
   find('browse').addEventListener('submit', (event) => {
     event.preventDefault();
-    wanted = box.value;
-    starts = [null];
-    before = [0];
-    chosen.clear();
+    router.setSearch(box.value);
+    restart();
     load();
   });
   find('browse-get').addEventListener('click', () => (box.value === '' ? box.focus() : get(box.value)));
@@ -68,6 +68,15 @@ async function refresh() {
   setTimeout(refresh, Math.max(REFRESH_MS, 4 * (performance.now() - start)));
 }
 
+/** Returns to the first page of the search in the route. */
+function restart() {
+  wanted = router.search();
+  box.value = wanted;
+  starts = [null];
+  before = [0];
+  chosen.clear();
+}
+
 function turn(to) {
   to();
   chosen.clear();
@@ -76,27 +85,53 @@ function turn(to) {
 
 /** Loads the page that is shown; the focus goes to the item of this key, or to what took its place. */
 export async function load(key, isRefresh) {
+  if (router.isShown('data') && router.search() !== wanted) restart();
   asked += 1;
   loading += 1;
   const mine = asked;
   const at = shown.findIndex((item) => JSON.parse(item.key) === key);
   find('browse-new').hidden = !owner.writes();
   try {
-    const page = await collect(mine, isRefresh);
+    let page = await collect(mine, isRefresh);
+    // The last key of this page is gone.
+    while (mine === asked && page.found.length === 0 && starts.length > 1 && !page.degraded) {
+      starts.pop();
+      before.pop();
+      page = await collect(mine, isRefresh);
+    }
     if (mine !== asked) return;
     if (!isRefresh || isStale) complain('');
     isStale = false;
     shown = page.found;
     next = page.after;
     paint(page.degraded);
+    loadTimes();
     if (key !== undefined) focus(key, at);
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    if (mine === asked) complain(error.message);
+    if (mine === asked) complain(error);
     isStale = true;
   } finally {
     loading -= 1;
   }
+}
+
+/** A leader that does not answer must not hold up the list. */
+async function loadTimes() {
+  const keys = shown.filter((item) => expiry.isStrong(JSON.parse(item.version))).map((item) => JSON.parse(item.key));
+  if (isTiming || keys.length === 0) return;
+  isTiming = true;
+  await expiry.load(keys).finally(() => { isTiming = false; });
+  showTimes();
+}
+
+function showTimes() {
+  shown.forEach((item, at) => {
+    const [key, version] = [JSON.parse(item.key), JSON.parse(item.version)];
+    const [time, pill] = items.children[at]?.querySelector('[data-head=Written]').children ?? [];
+    if (time) say(time, written(version, key, item.type));
+    if (pill) say(pill, item.locked ? 'held by a lock' : expiry.textOf(expiry.timesOf(key, version), item.ttl_s));
+  });
 }
 
 /** Items until the page is full, or there are no more: large ones come a few at a time, and of a search
@@ -146,16 +181,19 @@ async function get(key) {
   try {
     const got = membersOf(await callText('get', { key }));
     complain('');
-    const note = `Written ${written(JSON.parse(got.version))}, read from ${many(Number(got.acks), 'replica')}`
-      + `${got.degraded === 'true' ? ' while a board is offline, which may have a newer value' : ''}.`;
-    // Only a listing has the expiry. Of the keys with this prefix, the key itself is the first.
+    const version = JSON.parse(got.version);
+    // Only a listing says whether a lock holds it. Of the keys with this prefix, the key itself is the first.
     const [first] = key.startsWith('strong/') ? JSON.parse(await callText('scan_items', { prefix: key, limit: 1 })).items : [];
-    editor.openItem(key, contentOf(got), note, JSON.parse(got.version), first?.key === key ? first : {});
+    if (first) await expiry.load([...new Set([key, ...shown.map((item) => JSON.parse(item.key))])]);
+    const times = expiry.timesOf(key, version);
+    const note = `Written ${written(version, key)}, read from ${many(Number(got.acks), 'replica')}`
+      + `${got.degraded === 'true' ? ' while a board is offline, which may have a newer value' : ''}.`;
+    editor.openItem(key, contentOf(got), note, version, first?.key === key ? { ...first, id: times?.lease, ttl_s: expiry.secondsLeft(times) ?? first.ttl_s } : {});
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     complain(error.code === -32004
       ? `Nothing is stored under ${keyText(key, 60)}. Choose New item to create it, or Search to find similar keys.`
-      : error.message);
+      : error);
   }
 }
 
@@ -164,19 +202,15 @@ function contentOf(members) {
     ? { json: members.value, type: JSON.parse(members.type ?? 'null') } : { base64: JSON.parse(members.value_base64) };
 }
 
-function written(version, isMerged) {
+function written(version, key, isMerged) {
   // The version of a strong key names no board and no time.
-  if (/-0+$/.test(version)) return `at revision ${parseInt(version.slice(0, 16), 16)}`;
+  if (expiry.isStrong(version)) return expiry.timesOf(key, version)?.written ?? 'earlier';
   const ms = Math.floor(parseInt(version.slice(0, 16), 16) / 65536);
   // The version of a merged value names no board.
   return isMerged ? moment(ms) : `${moment(ms)} by ${ring.nameOf(version.slice(17))}`;
 }
 
-function complain(text) {
-  const fault = find('bucket-fault');
-  say(fault, text);
-  fault.hidden = text === '';
-}
+const complain = (text) => report('bucket-fault', text);
 
 function paint(degraded) {
   // Rows stay in place while their items do, so that a refresh moves neither focus nor selection.
@@ -207,6 +241,7 @@ function paint(degraded) {
   find('items-back').disabled = starts.length === 1;
   find('items-on').disabled = next === null;
   countChosen();
+  showTimes();
 }
 
 function countChosen() {
@@ -242,11 +277,10 @@ function row(members) {
     owner.writes() ? act('Remove', `Remove ${key}`, () => editor.ask([key])) : null);
   const head = make('th', { role: 'rowheader', scope: 'row', class: 'mono', title: key },
     owner.writes() ? choice(key) : null, keyText(key, 100));
-  const expiry = members.locked ? 'held by a lock' : members.ttl_s && `expires after ${duration(members.ttl_s * 1000)}`;
   const kind = merged.KINDS[content.type]?.name;
   const line = make('tr', { role: 'row' }, head,
     cell('Value', make('span', { class: 'mono' }, kind && make('span', { class: 'kind' }, kind), shown)), number,
-    cell('Written', written(JSON.parse(members.version), kind), expiry && make('span', { class: 'pill' }, expiry)), acts);
+    cell('Written', make('span'), members.ttl_s && make('span', { class: 'pill' })), acts);
   line.key = key;
   return line;
 }
@@ -259,7 +293,7 @@ function preview(base64) {
 
 function locate(key) {
   find('lookup-key').value = key;
-  router.go('boards');
+  router.go('boards/details');
   find('ring').scrollIntoView({ block: 'start' });
   lookup.look(key);
 }

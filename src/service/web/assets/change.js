@@ -36,7 +36,7 @@ function finish(outcome) {
 
 export function newBucket() {
   edit({
-    title: 'New bucket',
+    title: 'New folder',
     word: 'Create',
     fields: [{ name: 'bucket', label: 'Name', spelling: 'bucket', hint: 'At least three letters or digits, such as `photos`.' }],
     async submit(values) {
@@ -218,7 +218,7 @@ export function remove(rows) {
     let text = await forEachFile(rows, job, 'removed', (file) => call('remove_object', file).then(() => keys.push(file.key)));
     if (rows.length === 1 && !job.signal.aborted) {
       if (kind === 'bucket') await call('remove_bucket', { bucket });
-      if (kind !== 'folder') text = `Removed ${kind === 'bucket' ? 'the bucket ' : ''}${titleOf(place)}.`;
+      if (kind !== 'folder') text = `Removed ${kind === 'bucket' ? 'the folder ' : ''}${titleOf(place)}.`;
     }
     if (!keepTime || keys.length === 0) return text;
     const subject = kind === 'bucket' ? 'Its files are' : keys.length > 1 ? 'They are' : 'It is';
@@ -236,7 +236,7 @@ export function moveAll(rows, from = parentOf(rows[0].place.key)) {
   edit({
     title,
     word: 'Move',
-    fields: [{ name: 'key', label: `Folder in ${bucket}`, value: from, isOptional: true, hint: 'It is created if needed. Empty means the top of the bucket.' }],
+    fields: [{ name: 'key', label: `Folder in ${bucket}`, value: from, isOptional: true, hint: 'It is created if needed. Empty means its top.' }],
     async submit({ key }) {
       const names = rows.map((it) => lastPart(it.place.key));
       if (new Set(names.map((it) => it.replace(/\/$/, '').normalize())).size < names.length) throw new Failure('Some of them have the same name. Rename those first.');

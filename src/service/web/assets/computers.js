@@ -1,10 +1,12 @@
-// The Backups view: one row for each backup, with its last good run and what that lacks.
+// The Backups view: one short card for each backup, with its last days, one main button and a menu.
 
 import { Failure, call } from './wire.js';
 import { ago, duration, make, many } from './word.js';
-import { button, byId, copyable, render, report as tell } from './dom.js';
+import { button, byId, copyable, details, explained, render, report as tell } from './dom.js';
 import { ask, reveal } from './dialog.js';
-import { routeOf } from './object.js';
+import { lastDays, strip } from './calendar.js';
+import { menu } from './menu.js';
+import { pagesOf, routeOf } from './object.js';
 import { commandOf } from './restic.js';
 import { exposedSheetKeys, openSheet } from './sheet.js';
 import * as access from './access.js';
@@ -14,6 +16,7 @@ import * as inventory from './inventory.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
+import * as snapshot from './snapshot.js';
 import * as unlock from './unlock.js';
 
 /** @typedef {import('./inventory.js').Backup} Backup */
@@ -27,6 +30,7 @@ const JOB_WITH_MODES = 2;
 const JOB_WITH_ROOM_CHECK = 3;
 /** The one that this page installs. */
 const CURRENT_JOB = 4;
+const NOTHING_LEFT_OUT = 'Only caches and the trash';
 /** @type {Record<string, string>} */
 const NOTES = {
   stopped: 'The ring does not have this backup’s S3 key. Set it up again, or retire it if it is no longer needed. What was backed up is kept. If its program has a new key already, this ends when that uploads something new.',
@@ -34,6 +38,13 @@ const NOTES = {
   retired: 'Nothing is backed up here any more, and you are not warned of that. What was backed up is kept.',
   copy: 'This is the off-site copy of another ring’s backup. That ring looks after it.',
 };
+
+/** A backup's days are listed again after this time, or when its state changes. */
+const DAYS_AGE_MS_MAX = 60000;
+/** @type {Map<string, HTMLElement>} A card keeps its element, and with it the focus and an open menu. */
+const cards = new Map();
+/** @type {Map<string, {stamp: string, days: ?import('./calendar.js').Day[]}>} */
+const calendars = new Map();
 
 export function start() {
   byId('file-connect').onclick = () => access.newS3Key('backup');
@@ -50,14 +61,15 @@ export async function load() {
   if (!owner.rules()) return;
   try {
     const [backups] = await Promise.all([inventory.list(), notify.load()]);
-    const rows = backups.map((backup) => ({ backup, facts: factsOf(backup) }));
-    render(byId('computer-rows'), rows, () => rows.map(rowOf));
+    const rows = backups.map(cardOf);
+    render(byId('computer-rows'), backups.map((it) => it.bucket), () => rows);
+    for (const backup of backups) loadDays(backup);
     byId('file-computer').classList.toggle('strong', rows.length === 0);
     byId('computer-empty').hidden = rows.length > 0;
     tell('computer-fault', '');
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    tell('computer-fault', error.message);
+    tell('computer-fault', error);
   }
 }
 
@@ -71,11 +83,14 @@ export async function attempt(label, work) {
     await work();
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    reveal(label, [error.message]);
+    reveal(label, explained(error));
   }
 }
 
-/** @param {Backup} backup */
+/**
+ * @param {Backup} backup
+ * @returns {Record<string, string>}
+ */
 function factsOf(backup) {
   const { job, kind, state, every_s: everyS } = backup;
   const common = { [job ? 'Last good backup' : 'Last backup']: inventory.lastOf(backup), Size: inventory.sizeOf(backup),
@@ -86,7 +101,7 @@ function factsOf(backup) {
   /** @type {[number, string][]} */
   const counts = [[job.unreadable_folders, 'unreadable folder'], [job.unreadable_files, 'locked file'], [job.linked_folders, 'linked folder']];
   const left = [...job.missing_folders, ...counts.filter(([number]) => number > 0).map(([number, noun]) => many(number, noun))];
-  return { ...common, Folders: job.folders.join(', '), 'Left out': left.join(', ') || 'Only caches and the trash', 'Last check': job.verified_ms ? ago(job.verified_ms) : 'None passed', ...warning };
+  return { ...common, Folders: job.folders.join(', '), 'Left out': left.join(', ') || NOTHING_LEFT_OUT, 'Last check': job.verified_ms ? ago(job.verified_ms) : 'None passed', ...warning };
 }
 
 /** @type {(backup: Backup) => boolean} */
@@ -105,8 +120,8 @@ function stepsOf(backup) {
   const reading = isRestic ? [['Open', (bucket) => unlock.open(bucket)], ['Recovery sheet', openSheet]] : [['Show the files', (bucket) => router.go(routeOf({ bucket, key: '' }))]];
   /** @type {Step[]} */
   const [again, end] = [['Set it up again', renew], ['Retire…', retire]];
-  if (state === 'copy') return [reading, ''];
-  if (state === 'retired') return [[...reading, again], ''];
+  if (state === 'copy') return [reading, reading[0][0]];
+  if (state === 'retired') return [[...reading, again], reading[0][0]];
   if (state === 'stopped') return [[...reading, again, end], again[0]];
   /** @type {Step} */
   const watch = ['Warning…', (bucket) => notify.askForDays(bucket, load)];
@@ -117,21 +132,64 @@ function stepsOf(backup) {
   /** @type {Step[]} */
   const steps = [...reading, ...job ? /** @type {Step[]} */ ([['Restore everything', restore]]) : [], ...kind === 'job' ? /** @type {Step[]} */ ([['Repair', repair]]) : [], [word, isReplaced ? () => revokeReplacedKeys(backup) : renew], watch, end];
   const needsRepair = kind === 'job' && ['failed', 'overdue'].includes(state);
-  return [steps, needsRepair ? 'Repair' : isExposed ? word : needsSheet ? 'Recovery sheet' : hasOldJob(backup) ? word : isRestic ? 'Open' : ''];
+  return [steps, needsRepair ? 'Repair' : isExposed ? word : needsSheet ? 'Recovery sheet' : hasOldJob(backup) ? word : isRestic || files ? reading[0][0] : word];
 }
 
-/** @param {{backup: Backup, facts: object}} row */
-function rowOf({ backup, facts }) {
+/**
+ * Lists the days of a restic backup. The names and times of its snapshots need no password.
+ * @param {Backup} backup
+ */
+async function loadDays(backup) {
+  const { bucket, kind, label, good_ms: goodMs } = backup;
+  const stamp = [label, goodMs, Math.floor(Date.now() / DAYS_AGE_MS_MAX)].join();
+  if (kind === 'files' || calendars.get(bucket)?.stamp === stamp) return;
+  const calendar = { stamp, days: calendars.get(bucket)?.days ?? null };
+  calendars.set(bucket, calendar);
+  try {
+    const days = [];
+    for await (const page of pagesOf({ bucket, key: 'snapshots/' }, new AbortController().signal)) {
+      days.push(...page.map((it) => ({ day: it.key.slice('snapshots/'.length), time_ms: it.early_ms ?? it.modified_ms ?? it.time_ms })));
+    }
+    calendar.days = days.filter((it) => /^[\da-f]{64}$/.test(it.day));
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    calendar.days = null;
+  }
+  showDays(bucket);
+}
+
+/** @param {string} bucket */
+function showDays(bucket) {
+  const [known, place] = [calendars.get(bucket)?.days, cards.get(bucket)?.querySelector('.calendar')];
+  const days = known?.length ? lastDays(known) : null;
+  /** @param {string} id */
+  const open = (id) => attempt('Open', () => unlock.open(bucket, () => router.go(snapshot.routeOf(bucket, id))));
+  if (place) render(place, days, () => [days && strip(days, bucket, open)]);
+}
+
+/** @param {Backup} backup */
+function cardOf(backup) {
   const { bucket, state } = backup;
-  const [steps, main] = stepsOf(backup);
+  const [[steps, main], facts] = [stepsOf(backup), factsOf(backup)];
   const notes = [NOTES[state], backup.needs_sheet && `${backup.sheet_outdated ? 'Its off-site copies have changed' : 'Its password may be only on that computer'}. Print the recovery sheet, and confirm that you have it.`,
     exposedSheetKeys(backup).length > 0 && 'The key on its recovery sheet is older than a revocation. Print a new sheet, and confirm it. That revokes the old key.',
     hasOldJob(backup) && 'Its job is from an earlier release, and lacks some checks. Renew it on that computer.'];
-  return make('li', { class: 'card', 'data-tone': inventory.toneOf(backup) || null },
-    make('div', { class: 'head' }, make('h3', {}, inventory.titleOf(backup)), inventory.stateOf(backup)),
-    make('dl', { class: 'facts' }, ...Object.entries(facts).map(([title, text]) => make('div', {}, make('dt', {}, title), make('dd', {}, text)))),
-    ...notes.map((it) => (it ? make('p', {}, it) : null)),
-    make('div', { class: 'pager' }, ...steps.map(([label, action]) => button(label, () => attempt(label, () => action(bucket)), label === main ? 'strong' : null, `${label}: ${bucket}`))));
+  const card = cards.get(bucket) ?? make('li', { class: 'card' }, make('div', { class: 'head' }), make('div', { class: 'about' }), make('div', { class: 'calendar' }),
+    make('div', { class: 'choices' }), details(make('dl', { class: 'facts' })));
+  cards.set(bucket, card);
+  card.dataset.tone = inventory.toneOf(backup);
+  const [head, about, , choices, more] = card.children;
+  const summary = backup.good_ms ? `Last backup ${inventory.lastOf(backup)} · ${inventory.sizeOf(backup)}` : '';
+  // What a backup lacks is no detail.
+  const lacks = backup.job && facts['Left out'] !== NOTHING_LEFT_OUT && facts['Left out'] ? `Left out: ${facts['Left out']}.` : '';
+  render(head, [inventory.titleOf(backup), backup.label, state], () => [make('h3', {}, inventory.titleOf(backup)), inventory.stateOf(backup)]);
+  render(about, [summary, lacks, notes], () => [summary && make('p', { class: 'quiet' }, summary), ...[lacks, ...notes].map((it) => it && make('p', {}, it))]);
+  render(more.lastElementChild, facts, () => Object.entries(facts).map(([title, text]) => make('div', {}, make('dt', {}, title), make('dd', {}, text))));
+  /** @type {(step: Step) => HTMLElement} */
+  const buttonOf = ([label, action]) => button(label, () => attempt(label, () => action(bucket)), label === main ? 'strong' : 'plain', `${label}: ${bucket}`);
+  const others = steps.filter(([label]) => label !== main);
+  render(choices, [steps, main, backup.keys], () => [...steps.filter(([label]) => label === main).map(buttonOf), others.length > 0 && menu(`Actions for ${bucket}`, others.map(buttonOf))]);
+  return card;
 }
 
 /** @type {(job: Job, bucket: string, mode: string) => HTMLElement} */
@@ -191,7 +249,7 @@ export async function repair(bucket) {
   const { job, fault, kind } = await inventory.find(bucket).catch(() => null) ?? {};
   const again = button('Set it up again', () => { byId('notice-close').click(); attempt('Set it up again', () => renew(bucket)); });
   if (fault?.state === 'bucket_removed') {
-    reveal(`Repair ${bucket}`, [`Its bucket was removed. While the trash has its files, Files lists ${bucket} as Removed: open it there, and bring them back.`,
+    reveal(`Repair ${bucket}`, [`Its folder was removed. While the trash has its files, Files lists ${bucket} as Removed: open it there, and bring them back.`,
       'Otherwise set it up again, which starts anew. If you no longer need this backup, retire it.', again]);
     return;
   }

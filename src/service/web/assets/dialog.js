@@ -32,9 +32,12 @@ const OTHER_ANSWERS = ['sure-other', 'sure-third'];
 /** @type {(id: string) => HTMLDialogElement} */
 const dialogOf = (id) => /** @type {HTMLDialogElement} */ (byId(id));
 
+/** @type {(part: Node | string) => Node} */
+const paragraphOf = (part) => (typeof part === 'string' ? make('p', {}, part) : part);
+
 /**
- * Keeps Escape from closing a dialog with unsaved input. Browsers let a page cancel the `cancel`
- * event only once, so the key is intercepted too.
+ * Keeps Escape from closing a dialog with unsaved input, and asks before the page is left.
+ * Browsers let a page cancel the `cancel` event only once, so the key is intercepted too.
  * @param {string} id
  * @param {() => boolean} isChanged
  */
@@ -47,6 +50,7 @@ export function protect(id, isChanged) {
     report(`${id}-fault`, `Your changes are not stored yet. Save them, or choose ${cancel} to discard them.`);
   };
   byId(id).addEventListener('cancel', hold);
+  addEventListener('beforeunload', (event) => dialogOf(id).open && isChanged() && event.preventDefault());
   document.addEventListener('keydown', (event) => event.key === 'Escape' && hold(event));
 }
 
@@ -72,7 +76,7 @@ function open(id, title, word, work) {
       dialogOf(id).close();
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      report(`${id}-fault`, error.message);
+      report(`${id}-fault`, error);
     } finally {
       go.disabled = false;
     }
@@ -83,13 +87,13 @@ function open(id, title, word, work) {
 /**
  * Asks for a confirmation before `work` runs.
  * @param {string} title
- * @param {string[]} texts
+ * @param {(Node | string)[]} texts
  * @param {string} word
  * @param {() => unknown} work
  * @param {import('./dom.js').Action} [other] A further answer, which may ask a question of its own.
  */
 export function ask(title, texts, word, work, other) {
-  byId('sure-texts').replaceChildren(...texts.map((text) => make('p', {}, text)));
+  byId('sure-texts').replaceChildren(...texts.map(paragraphOf));
   for (const id of OTHER_ANSWERS) byId(id).hidden = true;
   if (other) {
     report(OTHER_ANSWERS[0], other[0]);
@@ -135,9 +139,9 @@ export async function choose(title, texts, word, ...others) {
  */
 export function reveal(title, parts) {
   say(byId('notice-title'), title);
-  byId('notice-texts').replaceChildren(...parts.map((it) => (typeof it === 'string' ? make('p', {}, it) : it)));
+  byId('notice-texts').replaceChildren(...parts.map(paragraphOf));
   byId('notice-close').onclick = () => dialogOf('notice').close();
-  byId('notice').onclose = () => byId('notice-texts').replaceChildren();
+  byId('notice').onclose = () => dialogOf('notice').open || byId('notice-texts').replaceChildren();
   dialogOf('notice').showModal();
 }
 

@@ -30,14 +30,54 @@ export function button(label, action, style, spoken) {
  */
 export const quoted = (text) => text.split('`').map((part, at) => (at % 2 ? make('code', {}, part) : part));
 
+/** @type {(...parts: (Node | string)[]) => HTMLElement} */
+export const details = (...parts) => make('details', {}, make('summary', {}, 'Details'), ...parts);
+
 /**
- * Shows a message in an element, or hides the element if the message is empty.
- * @param {string} id
- * @param {string} text
+ * Returns the text of a failure, and the board's own words under Details if they differ.
+ * @param {{message: string, details?: string}} failure
+ * @returns {(Node | string)[]}
  */
-export function report(id, text) {
-  say(byId(id), text);
-  byId(id).hidden = text === '';
+export const explained = (failure) => [failure.message, ...failure.details ? [details(...quoted(failure.details))] : []];
+
+/**
+ * Shows a message or a failure in an element, or hides the element if the message is empty.
+ * @param {string} id
+ * @param {string | {message: string, details?: string}} message
+ */
+export function report(id, message) {
+  const failure = typeof message === 'string' ? { message } : message;
+  render(byId(id), [failure.message, failure.details], () => explained(failure));
+  byId(id).hidden = failure.message === '';
+}
+
+/** @typedef {'localStorage' | 'sessionStorage'} Store */
+
+/**
+ * Returns the text that this browser has stored under a name, or null.
+ * @param {string} name
+ * @param {Store} [store]
+ */
+export function recall(name, store = 'localStorage') {
+  try {
+    return window[store].getItem(`roundel-${name}`);
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * Stores a value as JSON.
+ * @param {string} name
+ * @param {unknown} value
+ * @param {Store} [store]
+ */
+export function remember(name, value, store = 'localStorage') {
+  try {
+    window[store].setItem(`roundel-${name}`, JSON.stringify(value));
+  } catch {
+    // A browser that blocks storage forgets it with the page.
+  }
 }
 
 /** @type {WeakMap<Element, string>} */

@@ -57,7 +57,7 @@ export function connect() {
     word: isKeyed ? 'Create key' : 'Show steps',
     fields: [{ name: 'system', label: 'On', options: SYSTEMS, hint: 'For rclone, choose Connect a backup program instead: on a drive, it deletes the old file when an upload fails.' },
       { name: 'name', label: 'Name of the key', spelling: 'name', hint: 'For example `laptop`. You can revoke the key under Access.', when },
-      { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: 'files', isOptional: true, hint: 'It is created if it does not exist. Without one, the drive shows all buckets, and its top takes only lower-case folders.' },
+      { name: 'bucket', label: 'Folder', spelling: 'bucket', value: 'files', isOptional: true, hint: 'It is created if it does not exist. Without one, the drive shows all folders, and those at its top need lower-case names.' },
       { name: 'scope', label: 'Allowed to', options: [['write', 'Read and write'], ['read', 'Read only']], when },
       { ...notify.daysField(7), when: (values) => isKeyed && writes(values) && values.system === 'app' }],
     async submit(values) {

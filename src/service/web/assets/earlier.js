@@ -139,7 +139,7 @@ function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeM
 }
 
 /** @param {import('./retention.js').Author} author */
-const revoke = ({ id, name, kind, text }) => ask(`Revoke ${text}?`, ['The program that uses it is refused at once, in all buckets. Give it a new one when its computer is clean.'], 'Revoke',
+const revoke = ({ id, name, kind, text }) => ask(`Revoke ${text}?`, ['The program that uses it is refused at once, in all folders. Give it a new one when its computer is clean.'], 'Revoke',
   () => (kind === 'key' ? call('remove_s3_key', { access_key: id }) : call('revoke_token', { name })).then(() => reload(false)));
 
 /** @param {import('./retention.js').History} history */
@@ -167,7 +167,7 @@ export function show(folder, { isBackup, isRemoved }) {
   byId('file-notice').hidden = !isShown() && warnings.length === 0;
   render(byId('file-notice'), [folder, past, warnings, history?.normal, history?.keep_s, owner.rules(), isBackup, isRemoved], () => {
     if (isShown()) {
-      return [make('p', {}, isRemoved ? 'This bucket was removed. ' : '', pastText(history)),
+      return [make('p', {}, isRemoved ? 'This folder was removed. ' : '', pastText(history)),
         past.isThinned && make('p', {}, undo.THINNED),
         button('Restore all here', () => restore(folder), 'strong'), !isRemoved && button('Back to the current files', () => go({})),
         make('div', { class: 'pager', id: 'trash-actions' },
@@ -187,6 +187,6 @@ export function show(folder, { isBackup, isRemoved }) {
  */
 function pastText(history) {
   if (!past.isTrash) return `These are the files as they were at ${moment(past.timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`;
-  if (!history?.keep_s) return 'This bucket keeps no trash. The owner can change that in Trash settings.';
+  if (!history?.keep_s) return 'This folder keeps no trash. The owner can change that in Trash settings.';
   return `The trash keeps removed files for ${retention.keepText(history.keep_s)}, and the old names of moved ones. For a replaced file, choose Versions in its menu.`;
 }

@@ -2,6 +2,7 @@
 // is sent as it is typed, bytes travel as base64.
 
 import { Failure, call, callText } from './wire.js';
+import { report } from './dom.js';
 import { protect } from './dialog.js';
 import * as merged from './merged.js';
 import * as owner from './owner.js';
@@ -11,9 +12,9 @@ const dialog = find('editor');
 const key = find('editor-key');
 const value = find('editor-value');
 const ttl = find('editor-ttl');
-const fault = find('editor-fault');
 const forms = [...document.querySelectorAll('#editor-form input[name="form"]')];
 const utf8 = new TextEncoder();
+const LEASE_ENDED = -32004;
 let form = 'json';
 let changed = () => {};
 let removing = [];
@@ -22,14 +23,14 @@ let isLaidOut = false;
 /** What a save replaces, '' for nothing: as it was opened, or as the reader was told since. */
 let base = '';
 let opened = '';
-/** The item's expiry: `ttl_s`, and whether it belongs to a lock. */
+/** The item's expiry: the seconds left as `ttl_s`, the `id` of its lease, and whether it belongs to a lock. */
 let lease = {};
 let written = () => '';
 
 export function start(onChange, onWritten) {
   changed = onChange;
   written = onWritten;
-  protect('editor', () => (merged.isShown() ? merged.hasInput() : !value.readOnly && value.value !== opened));
+  protect('editor', () => (merged.isShown() ? merged.hasInput() : !value.readOnly && (value.value !== opened || ttl.value !== String(lease.ttl_s ?? ''))));
   merged.start(onChange);
   find('editor-type').addEventListener('change', (event) => {
     // The button no longer says Replace, so an earlier warning no longer counts.
@@ -194,8 +195,7 @@ function measure() {
 }
 
 function complain(text, field) {
-  say(fault, text);
-  fault.hidden = text === '';
+  report('editor-fault', text);
   for (const element of [key, value, ttl]) element.setAttribute('aria-invalid', String(element === field));
   field?.focus();
 }
@@ -213,7 +213,7 @@ async function isReplaceable() {
   if (found === base) return true;
   complain(kind ? `This key holds a ${kind}. Choose Replace to turn it into a plain value that no longer merges, or Cancel to keep it.`
     : `${base === '' ? 'There is an item under this key already' : 'The item was changed while you edited it'}, `
-    + `written ${written(item.version)}. Choose Replace to overwrite it, or Cancel to keep it.`);
+    + `written ${written(item.version, item.key)}. Choose Replace to overwrite it, or Cancel to keep it.`);
   base = found;
   say(find('editor-save'), 'Replace');
   return false;
@@ -224,11 +224,13 @@ async function save(event) {
   if (merged.isShown()) return owner.writes() && merged.submit();
   if (key.value === '') return complain('Enter a key of 1 to 1,024 bytes.', key);
   let content;
+  // The key keeps its lease, and so the time that it has left.
+  const keepsLease = lease.id !== undefined && ttl.value.trim() === String(lease.ttl_s);
   try {
     content = member();
     if (!ttl.parentElement.hidden && ttl.value.trim()) {
       if (!/^[1-9]\d*$/.test(ttl.value.trim())) return complain('The expiry is a whole number of seconds, or empty for never.', ttl);
-      content += `,"ttl_s":${ttl.value.trim()}`;
+      content += keepsLease ? `,"lease":${lease.id}` : `,"ttl_s":${ttl.value.trim()}`;
     }
   } catch (error) {
     return complain(error.message, value);
@@ -242,7 +244,10 @@ async function save(event) {
     changed(`Stored ${keyText(key.value, 40)}.`, key.value);
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    complain(error.message);
+    if (keepsLease && error.code === LEASE_ENDED) {
+      lease = { ...lease, id: undefined };
+      complain('Its time has run out meanwhile. To store it anew, check the seconds, and save again.', ttl);
+    } else complain(error);
   } finally {
     find('editor-save').disabled = false;
   }
@@ -259,10 +264,7 @@ export function ask(names) {
   find('confirm-cancel').focus();
 }
 
-function complainOf(text) {
-  say(find('confirm-fault'), text);
-  find('confirm-fault').hidden = text === '';
-}
+const complainOf = (text) => report('confirm-fault', text);
 
 async function remove(event) {
   event.preventDefault();
@@ -284,7 +286,7 @@ async function remove(event) {
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     const gone = all.length - removing.length;
-    complainOf(gone ? `${many(gone, 'item')} removed, then: ${error.message}` : error.message);
+    complainOf(gone ? `${many(gone, 'item')} removed, then: ${error.message}` : error);
   } finally {
     button.disabled = false;
   }

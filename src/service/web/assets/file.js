@@ -96,7 +96,12 @@ export function start() {
   let typing = 0;
   search.oninput = () => {
     clearTimeout(typing);
-    typing = setTimeout(() => { reset(); list(); }, TYPING_MS);
+    typing = setTimeout(() => {
+      if (!isShown()) return;
+      router.setSearch(search.value.trim());
+      reset();
+      list();
+    }, TYPING_MS);
   };
   order.onchange = () => {
     first = 0;
@@ -135,13 +140,13 @@ function acceptDrops() {
 /** Shows the folder that the route names. */
 export async function load() {
   const wanted = folderOf(router.subpath());
-  if (routeOf(wanted) !== routeOf(folder)) {
+  if (routeOf(wanted) !== routeOf(folder) || router.search() !== searched) {
     if (wanted.bucket !== folder.bucket) {
       earlier.leave();
       wantsGrid = null;
     }
     isBackup = false;
-    [folder, search.value] = [wanted, ''];
+    [folder, search.value] = [wanted, router.search()];
     reset();
   }
   showControls();
@@ -207,7 +212,7 @@ async function list() {
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     if (mine !== loads) return;
-    report('file-fault', error.message);
+    report('file-fault', error);
     if (!isComplete) say(byId('file-range'), '');
   } finally {
     if (mine === loads) {
@@ -288,7 +293,7 @@ function showControls() {
 
 function crumbs() {
   const segments = folder.key.split('/').slice(0, -1);
-  const trail = [{ name: 'Buckets', bucket: '', key: '' }];
+  const trail = [{ name: 'All files', bucket: '', key: '' }];
   if (folder.bucket !== '') trail.push({ name: folder.bucket, bucket: folder.bucket, key: '' });
   segments.forEach((name, at) => trail.push({ name, bucket: folder.bucket, key: `${segments.slice(0, at + 1).join('/')}/` }));
   return trail.map((it, at) => make('li', {}, make(at === trail.length - 1 ? 'b' : 'a',
@@ -319,7 +324,7 @@ function showRows() {
   say(byId('file-layout'), isGrid ? 'List' : 'Grid');
   report('file-empty', rows?.length === 0 ? emptyText() : '');
   const range = total > pageRows() ? `${count(first + 1)} to ${count(first + shown.length)} of ` : '';
-  say(byId('file-range'), !isComplete ? 'Loading …' : total ? range + many(total, folder.bucket === '' ? 'bucket' : 'item') : '');
+  say(byId('file-range'), !isComplete ? 'Loading …' : total ? range + many(total, folder.bucket === '' ? 'folder' : 'item') : '');
   byId('file-pager').hidden = total <= pageRows();
   byId('file-back').toggleAttribute('disabled', first === 0);
   byId('file-on').toggleAttribute('disabled', first + pageRows() >= total);
@@ -328,10 +333,10 @@ function showRows() {
 
 function emptyText() {
   if (isBackup) return '';
-  if (searched) return folder.bucket === '' ? 'No bucket has this name. Open one to search its files.' : 'No name here has this text.';
+  if (searched) return folder.bucket === '' ? 'No folder has this name. Open one to search its files.' : 'No name here has this text.';
   if (earlier.isShown()) return earlier.current().isTrash ? 'The trash has nothing from here.' : 'Nothing was stored here then.';
   if (currentBucket()) return `Nothing is stored here.${mayUpload() ? ' Drop files or folders on this page, or choose Upload files.' : ''}`;
   if (!owner.storesFiles()) return '';
-  return folder.bucket === '' ? 'No files are stored yet. Choose New bucket to make a place for photos, recordings or backups.'
-    : `There is no bucket named ${keyText(folder.bucket, 63)}. Choose Buckets to see those that exist.`;
+  return folder.bucket === '' ? 'No files are stored yet. Choose New folder to make a place for photos, recordings or backups.'
+    : `There is no folder named ${keyText(folder.bucket, 63)}. Choose All files to see those that exist.`;
 }

@@ -2,7 +2,7 @@
 
 import { Failure } from './wire.js';
 import { make, say } from './word.js';
-import { button, byId } from './dom.js';
+import { button, byId, explained } from './dom.js';
 
 /**
  * @typedef {object} Job
@@ -62,7 +62,7 @@ export async function run(title, work) {
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     bar.remove();
-    detail.replaceWith(make('p', { class: 'fault', role: 'alert' }, error.message));
+    detail.replaceWith(make('p', { class: 'fault', role: 'alert' }, ...explained(error)));
     cancel.replaceWith(button('Dismiss', remove, null, `Dismiss: ${title}`));
   } finally {
     running -= 1;

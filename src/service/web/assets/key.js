@@ -2,12 +2,14 @@
 // owner's word for both. The key itself never leaves a board.
 
 import { call, poll } from './wire.js';
-import { called, many } from './word.js';
-import { byId } from './dom.js';
+import { called, many, pageOf } from './word.js';
+import { byId, details } from './dom.js';
 import { ask, choose } from './dialog.js';
 import * as owner from './owner.js';
 import * as revocation from './revocation.js';
 import * as ring from './ring.js';
+
+/** @typedef {{id: string, name: string, addr: string, stops?: string[]}} Request */
 
 /** Boards that ask are looked for this often while the page is in view. */
 const ASK_MS = 4000;
@@ -17,6 +19,8 @@ let code = null;
 let near = [];
 let waiting = false;
 let isAsked = false;
+/** The requests that the owner can answer here. */
+let asking = [];
 let changed = () => {};
 
 export function start(onChange) {
@@ -49,10 +53,16 @@ export function fingerprint() {
   if (!of) return '';
   const boards = many(of.members, 'board');
   if (of.fingerprint) {
-    return ` Fingerprint ${of.fingerprint}, ${boards}: every board should show the same.`;
+    return `Fingerprint ${of.fingerprint}, ${boards}: every board should show the same.`;
   }
-  return of.fingerprint_note ? ` Fingerprint ${of.fingerprint_note}, ${boards}.` : ` ${boards}.`;
+  return of.fingerprint_note ? `Fingerprint ${of.fingerprint_note}, ${boards}.` : '';
 }
+
+/** @returns {[waiting: Request[], refused: Request[]]} */
+export const requests = () => [asking, owner.rules() ? state?.refused ?? [] : []];
+
+/** @param {Request} board */
+export const admit = (board) => (board.stops ? acceptRing(board) : accept(board));
 
 /** Whether this board waits until another ring accepts it. */
 export const isWaiting = () => waiting;
@@ -66,7 +76,7 @@ export function findings(node, alerts) {
   const session = owner.current();
   // A board that waits for a ring would form a second one with the boards that it accepts.
   const awaitsRing = alerts.some((alert) => alert.kind === 'board_waiting' && alert.subject);
-  const asking = owner.rules() && !awaitsRing ? (state?.asking ?? []).filter((board) => board.stops || !ring.nodeOf(board.id)) : [];
+  asking = owner.rules() && !awaitsRing ? (state?.asking ?? []).filter((board) => board.stops || !ring.nodeOf(board.id)) : [];
   isAsked = asking.length > 0;
   waiting = node.waiting_to_join === true && !isAsked;
   if (session.access === 'open') {
@@ -76,8 +86,7 @@ export function findings(node, alerts) {
   if (waiting) {
     rows.push(['warn', 'Waiting for approval', 'This board has found a ring on this network: accept it on the '
       + `page of that ring. Its id starts with ${grouped(node.hash.slice(0, 8))}.`,
-    ...near.slice(0, 1).map(({ addr, port }) => ['Open that ring', () => location.assign(
-      `http://${addr.includes(':') ? `[${addr}]` : addr}:${port}/presentation`)])]);
+    ...near.slice(0, 1).map((board) => ['Open that ring', () => location.assign(pageOf(board))])]);
     rows.push(session.claimed || session.access === 'closed' ? ['warn', 'This board can also stay a ring of its own', 'It can then keep an off-site copy for another home.', owner.rules() ? ['Stop asking…', stayApart] : ['Log in', owner.enter]]
       : ['warn', 'If this board is for another home, do not accept it', 'With a password of its own, it can keep an off-site copy of that ring.', ['Set it up for another home', owner.enter]]);
   } else if (session.access === 'provisional') {
@@ -111,14 +120,15 @@ export function findings(node, alerts) {
 const decide = (title, texts, word, work, other) => ask(title, texts, word, () => work().then(owner.look).then(look), other);
 
 function stayApart() {
-  decide('Stay a ring of its own?', ['This board no longer asks to join, and gets a new cluster key. Tokens and logins of the command line end.'],
+  decide('Stay a ring of its own?', ['This board no longer asks to join, and gets a new secret. Tokens and logins of the command line end.'],
     'Stop asking', () => call('confirm_cluster', {}));
 }
 
 function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
-    `Its id is ${grouped(board.id)}; its own page shows the same. It gets `
+    `Its id starts with ${grouped(board.id.slice(0, 8))}; its own page shows the same. It gets `
       + 'the same rights as the other boards. Do not accept a board that is to keep an off-site copy.',
+    details(`Its whole id is ${grouped(board.id)}.`),
   ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }),
   owner.current().private && ['Make a join code', makeCode]);
 }
@@ -165,10 +175,10 @@ export function showApart(health) {
     'Report', () => call('keep_apart', { undo: true }));
 }
 
-function refuse(board) {
+export function refuse(board) {
   decide(`Refuse ${called({ name: board.name, hash: board.id })}?`, [
-    `The board with the id ${grouped(board.id)} is not admitted. Its request is hidden until the `
-      + 'boards of the ring restart.',
+    `The board whose id starts with ${grouped(board.id.slice(0, 8))} is not admitted, and the Overview no longer asks. `
+      + 'If it is yours after all, you can accept it under Boards.',
   ], 'Refuse', async () => {
     // Each board hears of those that ask by itself. One that does not answer names it again.
     const others = ring.present().map((hash) => call('refuse_node', { node: board.id }, hash).catch(() => null));
@@ -179,7 +189,7 @@ function refuse(board) {
 
 export function forget(board) {
   decide(`Remove ${called(board)}?`, [
-    'Make sure that it is powered off. Its replicas are restored once there are enough boards. If you plug it in '
+    'Make sure that it is powered off. The copies that it had are made again once there are enough boards. If you plug it in '
       + 'again, you have to accept it, and it brings back the files and keys that it has.',
     'Was it lost or stolen? Then say so below, so that it cannot join again.',
     'Keep its disk until this page shows no problems and you have checked your newest files. What it stored alone is '

@@ -1,11 +1,11 @@
-// One card for each board: its state and room and, with the SD card image, its power and its disks.
+// The hardware of a board with the SD card image: its power and its disks.
 
 import { Failure, call, poll } from './wire.js';
-import { bytes, called, icon, make, plainState, physical, standingOf } from './word.js';
-import { button, byId, render } from './dom.js';
+import { bytes, called, make } from './word.js';
+import { button, explained, render } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
-import { linesOf } from './software.js';
 import * as owner from './owner.js';
+import * as software from './software.js';
 
 /**
  * @typedef {{hash: string, name: string, alive: boolean}} Board
@@ -47,8 +47,6 @@ const MOVE_BY_HAND = 'Stop roundel on that board, copy its data directory to the
 
 /** @type {Map<string, {board: Board, report: Report}>} */
 const machines = new Map();
-/** @type {Map<string, HTMLElement>} */
-const cards = new Map();
 
 /**
  * Fetches a board's report. A board that does not answer keeps its last one.
@@ -106,43 +104,27 @@ export const diskSteps = () => [...machines.values()].sort((a, b) => called(a.bo
 /** @param {string} text */
 const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 
-/**
- * @param {Board[]} boards The boards in view.
- * @param {boolean} isAlone Whether the ring has only one board.
- * @param {(hash: string) => any} statsOf
- */
-export function show(boards, isAlone, statsOf) {
+/** @param {Board[]} boards The boards in view. The reports of the others are dropped. */
+export function keepOnly(boards) {
   for (const hash of machines.keys()) if (!boards.some((it) => it.hash === hash)) machines.delete(hash);
-  const sorted = physical(boards).sort((/** @type {Board} */ a, /** @type {Board} */ b) => called(a).localeCompare(called(b)));
-  const shown = sorted.map((/** @type {Board} */ board) => {
-    const card = cards.get(board.hash) ?? make('section', { class: 'card', 'data-board': board.hash }, make('div', { class: 'head' }), make('div'),
-      make('div', {}, make('p', { class: 'quiet' }), make('ul', { class: 'disks' }), make('div'), make('div', { role: 'status' })));
-    cards.set(board.hash, card);
-    const [[head, room, hardware], report, { shape, tone, word }] = [card.children, machines.get(board.hash)?.report, standingOf(board)];
-    const { store_disk_bytes: used, store_free_bytes: free } = (board.alive && statsOf(board.hash)?.counters) || {};
-    render(head, [called(board), word], () => [make('h2', {}, called(board)), make('span', { class: 'state' }, icon(shape, tone), plainState(word))]);
-    render(room, [used, free], () => (free === undefined ? [] : [make('progress', { value: used / (used + free) || 0, 'aria-label': `Room used on ${called(board)}` }),
-      make('p', {}, `${bytes(used)} used · ${bytes(free)} free`)]));
-    hardware.hidden = !report || !board.alive;
-    if (report) fill(hardware, board, report, isAlone);
-    return card;
-  });
-  render(byId('machines'), sorted.map((/** @type {Board} */ it) => it.hash), () => shown);
 }
 
 /**
+ * Shows a board's hardware in an element, or hides that if there is no report.
  * @param {HTMLElement} card
  * @param {Board} board
- * @param {Report} report
- * @param {boolean} isAlone
+ * @param {boolean} isAlone Whether the ring has only one board.
  */
-function fill(card, board, report, isAlone) {
-  const [hardware, list, buttons, status] = card.children;
+export function fill(card, board, isAlone) {
+  const report = machines.get(board.hash)?.report;
+  card.hidden = !report || !board.alive;
+  if (!report) return;
+  if (!card.firstChild) card.append(make('p', { class: 'quiet' }), make('ul', { class: 'disks' }), make('div'), make('div', { role: 'status' }));
+  const [hardware, list, age, status] = card.children;
   const { disks, task, state = 'working' } = report.storage;
   const isOwner = owner.rules();
   const mayChange = isOwner && task?.state !== 'running';
-  render(buttons, [called(board), isOwner, report.has_led, report.software], () => [
-    ...report.software ? linesOf(board, report.software, isOwner) : [], isOwner && controls(board, report)]);
+  render(age, report.software ?? null, () => [report.software ? software.ageOf(report.software) : null]);
   const facts = [report.model, report.host_name, ...report.macs, report.temperature_c !== null && `${report.temperature_c} °C`];
   render(hardware, facts, () => [facts.filter(Boolean).join(' · ')]);
   render(list, [disks, state, mayChange, isAlone], () => disks.flatMap((disk) => [
@@ -180,21 +162,22 @@ function contents(disk) {
 }
 
 /**
+ * Returns what the owner can do with the hardware of a board that is online.
  * @param {Board} board
- * @param {Report} report
- * @returns {HTMLElement}
+ * @returns {import('./dom.js').Action[]}
  */
-function controls(board, report) {
-  const name = called(board);
-  /** @type {(word: string, text: string, method: string) => HTMLElement} */
-  const power = (word, text, method) => button(`${word}…`,
-    () => ask(`${word} ${name}?`, [text], word, () => call(method, {}, board.hash)), 'plain', `${word} ${name}`);
-  const blink = () => call('blink_machine', {}, board.hash).then(
+export function actionsOf(board) {
+  const [name, report] = [called(board), machines.get(board.hash)?.report];
+  if (!report) return [];
+  /** @type {(word: string, text: string, method: string) => import('./dom.js').Action} */
+  const power = (word, text, method) => [`${word}…`, () => ask(`${word} ${name}?`, [text], word, () => call(method, {}, board.hash))];
+  /** @type {import('./dom.js').Action} */
+  const blink = ['Blink', () => call('blink_machine', {}, board.hash).then(
     () => reveal(`${name} is blinking`, ['For half a minute, its LED flashes three times and then pauses.']),
-    (error) => reveal(`${name} cannot blink`, [error.message]));
-  return make('div', {}, report.has_led ? button('Blink', blink, 'plain', `Blink ${name}`) : null,
-    power('Restart', 'It is offline for about a minute.', 'restart_machine'),
-    power('Shut down', 'Wait half a minute before you unplug it. To start it again, disconnect its power and connect it again.', 'shut_down_machine'));
+    (error) => reveal(`${name} cannot blink`, explained(error)))];
+  return [...report.has_led ? [blink] : [], power('Restart', 'It is offline for about a minute.', 'restart_machine'),
+    power('Shut down', 'Wait half a minute before you unplug it. To start it again, disconnect its power and connect it again.', 'shut_down_machine'),
+    ...report.software ? software.actionsOf(board, report.software) : []];
 }
 
 /**
@@ -237,7 +220,7 @@ function resume(board, store, isSwitch) {
  * @param {OldStore} store
  */
 function remove(board, store) {
-  const hint = `${summary(store)}. It may be the only copy of its keys and files, so check under Data that nothing is missing.`;
+  const hint = `${summary(store)}. It may be the only copy of its keys and files, so check under Files that nothing is missing.`;
   edit({
     title: 'Delete the old store?',
     word: 'Delete',

@@ -88,9 +88,12 @@ export function add(onTested) {
     word: 'Send a test',
     fields: [{ name: 'url', label: 'URL', hint: `For a phone, install the free app ntfy, and subscribe to a name that nobody can guess, such as \`ntfy.sh/roundel-${topic}\`.` },
       { name: 'service', label: 'Service', options: SERVICES, isOptional: true,
-        hint: 'A service such as healthchecks.io also tells you when all boards have lost power.' }],
-    async submit({ url, service }) {
-      const { name } = await call('add_notification', { url: url.trim(), service: service || undefined });
+        hint: 'A service such as healthchecks.io also tells you when all boards have lost power.' },
+      { name: 'name', label: 'Name (optional)', spelling: 'name', isOptional: true, hint: 'Who gets the messages, such as `anna-phone`.' }],
+    async submit({ url, service, name: wanted }) {
+      const before = (await call('get_notifications', {})).targets.map((/** @type {Target} */ it) => it.name);
+      if (before.includes(wanted)) throw new Failure(`The name ${wanted} is taken. Choose another one.`);
+      const { name } = await call('add_notification', { url: url.trim(), service: service || undefined, name: wanted || undefined });
       if (!onTested) {
         test(name);
         return;
@@ -98,7 +101,7 @@ export function add(onTested) {
       try {
         report('setup-done', `A test was sent. ${(await call('test_notification', { name })).next}`);
       } catch (error) {
-        await call('remove_notification', { name });
+        if (!before.includes(name)) await call('remove_notification', { name });
         throw error;
       }
       await onTested();
@@ -114,12 +117,17 @@ export function add(onTested) {
 export const daysField = (value) => ({ name: 'days', label: 'Warn me after this many days without a write', type: 'number', value,
   isOptional: true, hint: 'Leave this empty for no warning.' });
 
+/** @param {string} days The value of `daysField`. */
+export function checkDays(days) {
+  if (Number(days) < 0 || Number(days) > 400) throw new Failure('Give a number of days up to 400.');
+}
+
 /**
  * @param {string} bucket
  * @param {string} days The value of `daysField`.
  */
 export async function expect(bucket, days) {
-  if (Number(days) < 0 || Number(days) > 400) throw new Failure('Give a number of days up to 400.');
+  checkDays(days);
   await call('expect_writes', { bucket, every_s: Math.ceil(Number(days) * DAY_S) });
   await load();
 }

@@ -3,6 +3,7 @@
 import { Failure } from './wire.js';
 import { count, keyText, make, many, say } from './word.js';
 import { button, byId, render, report } from './dom.js';
+import { lastDays, strip } from './calendar.js';
 import { sort } from './listing.js';
 import { copyOf } from './repository.js';
 import { tableRow } from './row.js';
@@ -47,14 +48,21 @@ const isSameFolder = (id) => dayOf(id)?.folder === dayOf(day)?.folder;
 /** @type {(day: string, path: string) => string} */
 const zipUrlOf = (id, folder) => snapshot.urlOf('zip', backup, { day: id, path: folder, zone: BROWSER_ZONE, system: system.value || undefined });
 
+/** @param {string} id */
+const goToDay = (id) => router.go(snapshot.routeOf(backup, id, isSameFolder(id) ? path : undefined));
+
 export function start() {
   byId('opened-unlock').onclick = () => unlock.open(backup, load);
   byId('opened-close').onclick = () => computers.attempt('Close', () => unlock.close(backup));
-  daySelect.onchange = () => router.go(snapshot.routeOf(backup, daySelect.value, isSameFolder(daySelect.value) ? path : undefined));
+  daySelect.onchange = () => goToDay(daySelect.value);
   let typing = 0;
   search.oninput = () => {
     clearTimeout(typing);
-    typing = setTimeout(list, TYPING_MS);
+    typing = setTimeout(() => {
+      if (!router.isShown('backups')) return;
+      router.setSearch(search.value.trim());
+      list();
+    }, TYPING_MS);
   };
   order.onchange = () => showPage(0);
   system.onchange = () => {
@@ -79,7 +87,7 @@ export function load() {
   const wanted = snapshot.placeOf(router.subpath()).backup;
   if (wanted !== backup) forget();
   backup = wanted;
-  search.value = '';
+  search.value = router.search();
   byId('opened').hidden = backup === '';
   byId('backup-list').hidden = backup !== '';
   say(byId('opened-title'), keyText(copyOf(backup) ?? backup, 60));
@@ -125,7 +133,7 @@ async function list() {
     if (!(error instanceof Failure)) throw error;
     if (signal.aborted) return;
     if (error.code === snapshot.NOT_OPEN) forget();
-    else report('opened-fault', error.message);
+    else report('opened-fault', error);
   }
   showControls();
   showPage(first);
@@ -191,6 +199,8 @@ function showControls() {
     dayOf(day)?.may_lack_files && `The backup of this day may lack files. The last good one is of ${dateOf(dayOf(summary.chosen))}.`].filter(Boolean).join(' '));
   render(daySelect, all, () => labelsOf(all).map((label, at) => make('option', { value: all[at].day }, label)));
   daySelect.value = day;
+  const recent = lastDays(all, day);
+  render(byId('opened-days'), [recent, day, backup], () => [recent.some((it) => it.id) && strip(recent, keyText(copy ?? backup, 60), goToDay, day)]);
   const segments = path.split('/').slice(0, -1);
   const trail = ['All', ...segments].map((name, at) => ({ name, route: snapshot.routeOf(backup, day, segments.slice(0, at).map((it) => `${it}/`).join('')) }));
   // The folders above the home have nothing else in them.

@@ -6,11 +6,9 @@ import * as access from './access.js';
 import * as activity from './activity.js';
 import * as backup from './backup.js';
 import * as board from './board.js';
-import * as bucket from './bucket.js';
 import * as cards from './cards.js';
 import * as computers from './computers.js';
 import * as failover from './failover.js';
-import * as file from './file.js';
 import * as health from './health.js';
 import * as image from './image.js';
 import * as key from './key.js';
@@ -18,7 +16,6 @@ import * as revocation from './revocation.js';
 import * as lookup from './lookup.js';
 import * as message from './message.js';
 import * as notify from './notify.js';
-import * as opened from './opened.js';
 import * as summary from './summary.js';
 import * as owner from './owner.js';
 import * as privacy from './privacy.js';
@@ -26,9 +23,7 @@ import * as published from './published.js';
 import * as ring from './ring.js';
 import * as router from './router.js';
 import * as run from './run.js';
-import * as script from './script.js';
 import * as setup from './setup.js';
-import * as site from './site.js';
 import * as check from './check.js';
 import * as space from './space.js';
 import * as verdict from './verdict.js';
@@ -36,9 +31,13 @@ import * as zone from './zone.js';
 
 const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
 const LOADERS = {
-  overview: () => [setup, summary, notify].map((it) => it.load()), backups: opened.load, files: file.load, data: bucket.load,
-  automations: script.load, boards: showBoards, sites: site.load,
+  overview: () => [setup, summary, notify].map((it) => it.load()), boards: showBoards,
   access: () => [access, published].map((it) => it.load()), settings: () => [zone, notify, failover].map((it) => it.load()),
+};
+/** The views whose code is loaded when they are first opened. They then join the others. */
+const MODULES = {
+  backups: () => import('./opened.js'), files: () => import('./file.js'), data: () => import('./bucket.js'),
+  automations: () => import('./script.js'), sites: () => import('./site.js'),
 };
 const state = { node: null, cluster: null, stats: null, health: null };
 let clusterAt = 0;
@@ -60,6 +59,13 @@ function showAll() {
   setup.show();
 }
 
+function prepare(name) {
+  return LOADERS[name] ? undefined : MODULES[name]().then((module) => {
+    if (!LOADERS[name]) module.start();
+    LOADERS[name] = module.load;
+  });
+}
+
 function showBoards() {
   if (router.subpath() === 'details') find('board-details').open = true;
   board.ask();
@@ -77,7 +83,7 @@ function refresh() {
   backup.show();
   key.look();
   space.load();
-  LOADERS[view.name]();
+  LOADERS[view.name]?.();
   showAll();
 }
 
@@ -86,17 +92,17 @@ if (!owner.isLocked) {
   find('board-details').open = false;
   ring.start(choose);
   privacy.start(owner.look);
-  key.start(showAll);
+  key.start(() => [showAll, board.paint].map((it) => it()));
   revocation.start();
   check.start();
   space.start(showAll);
   notify.start(summary.show);
-  for (const part of [lookup, board, bucket, file, computers, opened, backup, activity, image, message, script, site, access, summary, setup, failover]) part.start();
-  router.start((name, title) => {
+  for (const part of [lookup, board, computers, backup, activity, image, message, access, summary, setup, failover]) part.start();
+  router.start(prepare, (name, title) => {
     const isFirst = view.name === '';
     view = { name, title };
     if (isFirst) refresh();
-    else LOADERS[name]();
+    else LOADERS[name]?.();
     showAll();
   });
   listen({
@@ -118,7 +124,8 @@ if (!owner.isLocked) {
       run.learn(answer.cluster.nodes);
       const self = state.node?.hash ?? '';
       ring.show(answer.cluster, self);
-      board.show(answer.cluster, self);
+      owner.showBoards(answer.cluster.nodes);
+      board.show(answer.cluster, state.node);
       image.showVersions(answer.cluster);
       showAll();
     },
@@ -146,6 +153,7 @@ if (!owner.isLocked) {
       // The session may have ended, or the ring may have become private.
       if (link !== 'waiting' || next === 'lost') owner.look();
       link = next;
+      if (next === 'live' && !find('unloaded').hidden) find('unloaded-retry').click();
       const element = find('link');
       element.dataset.link = next;
       say(element.firstElementChild, LINKS[next]);

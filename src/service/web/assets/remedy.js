@@ -3,7 +3,6 @@
 import { Failure, call } from './wire.js';
 import { bytes, named } from './word.js';
 import { ask, edit, reveal } from './dialog.js';
-import { chooseRetiree } from './retirement.js';
 import { openSheet } from './sheet.js';
 import { purge } from './undo.js';
 import * as computers from './computers.js';
@@ -63,11 +62,11 @@ function emptyTrash(bucket) {
 async function chooseTrash() {
   await retention.load();
   const names = [...retention.all()].sort((a, b) => b.bytes - a.bytes).map((it) => it.name);
-  if (names.length === 0) return ask('No bucket has a trash', ['Remove files to make room.'], 'Show files', async () => router.go('files'));
+  if (names.length === 0) return ask('No folder has a trash', ['Remove files to make room.'], 'Show files', async () => router.go('files'));
   return edit({
     title: 'Empty a trash',
     word: 'Count the files',
-    fields: [{ name: 'bucket', label: 'Bucket', value: names[0], options: names.map((it) => [it, `${it} (${bytes(retention.of(it)?.bytes ?? 0)} at the last count)`]) }],
+    fields: [{ name: 'bucket', label: 'Folder', value: names[0], options: names.map((it) => [it, `${it} (${bytes(retention.of(it)?.bytes ?? 0)} at the last count)`]) }],
     submit: async ({ bucket }) => emptyTrash(bucket),
   });
 }
@@ -129,9 +128,9 @@ const replaceSecrets = ({ details: { kind = '', secrets = [] } = {} }) => [...RE
 const REMEDIES = {
   get_running: (it) => [bringBack(it), ...remove(it)],
   switch_on: (it) => [bringBack(it)],
-  add_board: (it) => [addBoard(it), ...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
+  add_board: (it) => [addBoard(it), ...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer copies, and you are not warned of that again.')],
   remove_board: remove,
-  retire_board: () => [['Retire…', () => call('get_cluster_state', {}).then((it) => chooseRetiree(it.cluster.nodes, ''))]],
+  retire_board: () => [['Choose the board to retire', () => router.go('boards')]],
   accept_board: () => [],
   reset_board: () => revocation.RESETS,
   join_rings: meetRing,
@@ -148,7 +147,7 @@ const REMEDIES = {
   check_files: () => [show('files'), dismiss('records')],
   check_now: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('check_data', { action: 'scrub' }))],
   show_damaged: () => [['Show them', () => router.go('boards')], dismiss('files')],
-  show_renamed: ({ subject }) => [['Show the files', () => router.go(`files/${subject}/`)], dismiss('renamed', 'Dismiss', 'All reports of renamed buckets and files end.')],
+  show_renamed: ({ subject }) => [['Show the files', () => router.go(`files/${subject}/`)], dismiss('renamed', 'Dismiss', 'All reports of renamed folders and files end.')],
   undo_changes: ({ subject }) => [['Review and undo', () => router.go(`files/${subject}/`)]],
   repair_backup: repairBackup,
   renew_backup: ({ subject }) => [['Set it up again…', () => computers.attempt('Set it up again', () => computers.renew(subject))], retire(subject)],

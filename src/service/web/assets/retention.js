@@ -29,8 +29,8 @@ import * as owner from './owner.js';
 const DAY_S = 86400;
 const KEEP_S = 30 * DAY_S;
 const FIRST_COUNT_MS_MAX = 5000;
-export const NOT_YET = 'This bucket has no trash yet. It gets one by itself once every board is updated.';
-export const UNANSWERED = 'Much of this bucket has changed, and its trash may hold the only good files. Undo or accept that change under Files first.';
+export const NOT_YET = 'This folder has no trash yet. It gets one by itself once every board is updated.';
+export const UNANSWERED = 'Much of this folder has changed, and its trash may hold the only good files. Undo or accept that change under Files first.';
 /** @type {?{raised: boolean, buckets: History[]}} Null for a reader who may not write. */
 let state = null;
 
@@ -106,7 +106,7 @@ export function configure(old, onChange) {
       value: String(old.keep_s),
       options: [...choices.map((it) => [String(it), `For ${keepText(it)}`]), ['0', 'Not at all']],
       hint: `${room} A program’s key or token cannot drop them.`,
-    }, { name: 'warn', label: 'Warn me when much of this bucket changes at once', type: 'checkbox', value: old.warn }],
+    }, { name: 'warn', label: 'Warn me when much of this folder changes at once', type: 'checkbox', value: old.warn }],
     async submit({ keep, warn }) {
       // A time that the owner has left as it was is no choice of theirs.
       const seconds = Number(keep) === old.keep_s ? undefined : Number(keep);

@@ -2,10 +2,11 @@
 
 import { call, poll } from './wire.js';
 import { called, make } from './word.js';
-import { byId } from './dom.js';
-import { ask, edit, reveal } from './dialog.js';
+import { button, byId } from './dom.js';
+import { ask, reveal } from './dialog.js';
+import { confirmErasure, eraseFormer, explainedFault } from './erasure.js';
 
-/** @typedef {{hash: string, name: ?string, alive?: boolean}} Board */
+/** @typedef {{hash: string, name: ?string, addr?: ?string, port?: number}} Board */
 
 const POLL_MS = 1000;
 
@@ -13,32 +14,18 @@ const POLL_MS = 1000;
 const faultOf = async (dest) => (await poll('get_erasure', dest))?.progress.fault;
 
 /**
- * Asks which board to retire.
- * @param {Board[]} boards
- * @param {string} self
- */
-export function chooseRetiree(boards, self) {
-  const online = boards.filter((it) => it.alive);
-  edit({
-    title: 'Retire a board',
-    word: 'Continue',
-    fields: [{ name: 'board', label: 'Board', options: online.map((it) => [it.hash, it.hash === self ? `${called(it)} (this board)` : called(it)]) }],
-    submit: async ({ board }) => { setTimeout(() => online.filter((it) => it.hash === board).forEach((it) => confirmRetirement(it, self))); },
-  });
-}
-
-/**
  * @param {Board} board
  * @param {string} self
  */
-async function confirmRetirement(board, self) {
+export async function confirmRetirement(board, self) {
   const dest = board.hash === self ? undefined : board.hash;
   const fault = await faultOf(dest);
-  ask(`Retire ${called(board)}?`, [...fault ? [`The last attempt has failed: ${fault}.`] : [], 'The other boards first check their data, which can take hours. The board then hands over what they lack, and leaves the ring. If they have no room for that, it stays.',
-    'With two boards left, your files have two replicas. With one, they have only one. A phone or another program that uses this board’s address needs that of another.'], 'Retire', async () => {
+  ask(`Retire ${called(board)}?`, [...fault ? explainedFault('The last attempt has failed', fault) : [], 'The other boards first check their data, which can take hours. The board then hands over what they lack, and leaves the ring. If they have no room for that, it stays.',
+    'With two boards left, your files have two copies. With one, they have only one. A phone or another program that uses this board’s address needs that of another.',
+    'A retired board still has your files. To sell it or give it away, choose Retire and erase.'], 'Retire', async () => {
     await call('retire_board', {}, dest);
     setTimeout(() => follow(board, dest));
-  });
+  }, ['Retire and erase…', () => confirmErasure(dest)]);
 }
 
 /**
@@ -57,14 +44,19 @@ async function hasLeft(board) {
  * @param {string} [dest]
  */
 async function follow(board, dest) {
-  const status = make('p', { role: 'status' }, 'It is handing its data to the other boards. Leave it on until it is no longer listed under Boards. If you close this page and the board stays listed, choose Retire a board again to see why.');
+  const status = make('p', { role: 'status' }, 'It is handing its data to the other boards. Leave it on until Boards lists it as retired. If you close this and it stays in the ring, choose Retire again to see why.');
+  const erase = () => {
+    byId('notice').addEventListener('close', () => (dest ? eraseFormer({ id: board.hash, name: board.name, addr: board.addr ?? null, port: board.port ?? null }) : confirmErasure()), { once: true });
+    byId('notice-close').click();
+  };
   reveal(`Retiring ${called(board)}`, [status]);
   while (status.isConnected && byId('notice').hasAttribute('open')) {
     const fault = await faultOf(dest);
     if (fault) {
-      status.replaceWith(make('p', { class: 'fault', role: 'alert' }, `The board stays in the ring: ${fault}.`));
+      status.replaceWith(make('p', { class: 'fault', role: 'alert' }, ...explainedFault('The board stays in the ring', fault)));
     } else if (await hasLeft(board)) {
-      status.replaceWith(make('p', { role: 'status' }, 'It has left the ring. Unplug it now, since it joins again when it starts. It still has your files, so erase it before you give it away.'));
+      status.replaceWith(make('p', { role: 'status' }, 'It has left the ring, and still has your files. Erase it before you give it away. Otherwise unplug it now, since it joins again when it starts.'),
+        make('div', {}, button('Erase it…', erase)));
     }
     await new Promise((resolve) => { setTimeout(resolve, POLL_MS); });
   }

@@ -1,44 +1,33 @@
 // Shuts out a stolen board or a leaked key, and resets a revoked board.
 
-import { Failure, call, poll } from './wire.js';
+import { Failure, call } from './wire.js';
 import { called, make } from './word.js';
-import { button, byId, render } from './dom.js';
+import { byId } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 import { confirmErasure } from './erasure.js';
-import * as owner from './owner.js';
-import * as router from './router.js';
+import * as ring from './ring.js';
 
 /** @typedef {{hash: string, name: ?string}} Board */
 
-const REFRESH_MS = 4000;
 const NEW_CERTIFICATE = 'Your browser may then ask you to accept a new certificate and to log in again.';
 const DROPPED = 'It drops the old ring’s S3 keys, tokens, webhooks, share links, certificates, automations, devices, notifications, sites and address.';
 
 export function start() {
   byId('key-replace').onclick = replaceKey;
-  setInterval(() => router.isShown('boards') && load(), REFRESH_MS);
-}
-
-async function load() {
-  /** @type {{id: string, name: ?string, state: string}[]} */
-  const nodes = (owner.rules() && (await poll('get_former_nodes'))?.nodes) || [];
-  byId('former').hidden = nodes.length === 0;
-  render(byId('former-list'), nodes, () => nodes.map(({ id: hash, name, state }) => make('div', { class: 'head' },
-    make('p', {}, `${called({ hash, name })} (${hash.slice(0, 8)}): ${state}`),
-    state === 'revoked' ? null : button('Revoke…', () => revoke({ hash, name }), null, `Revoke ${called({ hash, name })}`))));
 }
 
 /** @param {Board} board */
 export function revoke(board) {
+  const offline = ring.offline().filter((/** @type {Board} */ it) => it.hash !== board.hash).map(called);
   ask(`Revoke ${called(board)}?`, [
-    `Do this if the board with the id ${board.hash.slice(0, 8)} was lost or stolen. It can no longer join, and the other boards get a new cluster key.`,
-    `Programs and backups need the new certificate authority under Access. Tokens, share links and a downloaded cluster key stop working. ${NEW_CERTIFICATE}`,
+    `Do this if the board with the id ${board.hash.slice(0, 8)} was lost or stolen. It can no longer join, and the other boards get a new secret.`,
+    ...offline.length ? [make('p', { class: 'notice' }, `Switch on ${offline.join(' and ')} first, unless that is lost too. A board that is offline trusts ${called(board)} until it has heard of this.`)] : [],
+    `Programs and backups need the new certificate authority under Access. Tokens, share links and a key file that you have downloaded there stop working. ${NEW_CERTIFICATE}`,
   ], 'Revoke', async () => {
     await call('revoke_node', { node: board.hash });
-    load();
     reveal(`${called(board)} is revoked`, [
       'Whoever has that board can read the files on it. The backups of your computers stay encrypted.',
-      'Download the new cluster key under Access. The Overview lists the secrets to replace. If that board was on Wi-Fi, also change the Wi-Fi password.']);
+      'If you keep the key file from Access, download it again. The Overview lists the secrets to replace. If that board was on Wi-Fi, also change the Wi-Fi password.']);
   });
 }
 
@@ -55,7 +44,7 @@ export function keep(secrets, onKept) {
     await onKept?.();
   };
   const [[id, name]] = secrets;
-  if (secrets.length === 1) ask(`Keep ${name}?`, ['Whoever has the revoked board or cluster key can go on using it. Keep it only if nothing was stolen.'], 'Keep', () => work([id]));
+  if (secrets.length === 1) ask(`Keep ${name}?`, ['Whoever has the revoked board or the old secret can go on using it. Keep it only if nothing was stolen.'], 'Keep', () => work([id]));
   else edit({ title: 'Keep secrets', word: 'Keep', fields: [{ name: 'ids', label: 'Keep these, because nothing was stolen', type: 'set', value: [], options: secrets }], submit: ({ ids }) => work(ids) });
 }
 

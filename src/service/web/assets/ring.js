@@ -45,6 +45,7 @@ export function leftOut() {
   return names.length ? [`Offline, and so not included: ${names.join(', ')}. Such a board waits for Accept when it returns, and keeps its data. `
     + 'Until then, files that only it has are missing, so switch it on first if it is yours.'] : [];
 }
+export const offline = () => nodes.filter((node) => !node.alive);
 export const hasOffline = () => nodes.some((node) => !node.alive);
 export const nodeOf = (hash) => nodes.find((node) => node.hash === hash);
 export const nameOf = (hash) => { const node = nodeOf(hash); return node ? called(node) : short(hash); };

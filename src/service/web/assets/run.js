@@ -1,11 +1,13 @@
 // The record of runs of all boards in one: a timer runs on any of them.
 
 import { call } from './wire.js';
-import { called, find, make, moment, short } from './word.js';
+import { called, find, icon, make, moment, short } from './word.js';
 
 /** @typedef {{name: string, via?: string, cause: string, outcome: string, reason?: string,
  *   time_ms: ?number, ms: ?number, board: string, lines: string[]}} Run */
 
+/** Members that tell of a definition and do not belong to it. */
+export const ABOUT = ['version', 'board', 'by', 'key', 'duty', 'last'];
 const SHOWN_MAX = 50;
 /** Of a larger ring this board alone is asked. */
 const BOARDS_ASKED_MAX = 32;
@@ -46,9 +48,17 @@ export async function ask(last) {
 /** @param {Run} run */
 export const outcomeOf = (run) => `${run.outcome} on ${run.board}${run.reason ? `: ${run.reason}` : ''}`;
 
+/** @param {Run} run */
+export const hasFailed = (run) => ['failed', 'skipped', 'interrupted'].includes(run.outcome);
+
+/** @param {string} text */
+export const failure = (text) => make('span', { class: 'failure' }, icon('cross', 'bad'), text);
+
 /** @param {Run[]} runs */
 export function show(runs) {
-  const newest = runs.slice(0, SHOWN_MAX);
+  // Many good runs must not push the failures out of sight.
+  const failed = runs.filter(hasFailed).slice(0, SHOWN_MAX);
+  const newest = runs.filter((run, at) => at < SHOWN_MAX || failed.includes(run));
   // A line that somebody has selected stays selected.
   if (JSON.stringify(newest) === shown) return;
   shown = JSON.stringify(newest);
@@ -58,7 +68,8 @@ export function show(runs) {
       'li',
       {},
       make('span', { class: 'when' }, run.time_ms ? moment(run.time_ms) : 'no clock'),
-      ` ${run.name} (${about.join(', ')}): ${outcomeOf(run)}`,
+      ` ${run.name} (${about.join(', ')}): `,
+      hasFailed(run) ? failure(outcomeOf(run)) : outcomeOf(run),
       ...run.lines.map((line) => make('p', { class: 'mono' }, line)),
     );
   }));

@@ -1,13 +1,15 @@
-// What the ring is programmed to do: each definition with its last run, an editor that tries code
-// before it saves it, and the record of runs while it is looked at.
+// What the ring is programmed to do: each definition with its last run, and the record of runs while
+// it is looked at.
 
 import { Failure, call, callText, elementsOf, membersOf } from './wire.js';
-import { button } from './dom.js';
-import { ask, edit, protect } from './dialog.js';
+import { button, explained, recall, remember, render } from './dom.js';
+import { ask, edit, reveal } from './dialog.js';
+import { definitionIn, own, withOutput, wordOf } from './script-editor.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
 import * as rule from './rule.js';
 import * as run from './run.js';
+import * as editor from './script-editor.js';
 import { duration, find, make, many, moment, say } from './word.js';
 
 /** Definitions and their runs are asked for so often, once there are any. */
@@ -16,9 +18,6 @@ const LISTS = [
   ['methods', 'method'], ['timers', 'timer'], ['triggers', 'trigger'], ['routes', 'route'],
   ['aliases', 'alias'], ['devices', 'device'],
 ];
-/** Members that tell of a definition and do not belong to it. */
-export const ABOUT = ['version', 'board', 'by', 'key', 'duty', 'last'];
-const wordOf = (kind) => (kind === 'method' ? 'script' : kind);
 const WHEN = {
   method: () => 'when called',
   timer: (it) => {
@@ -35,42 +34,20 @@ const WHEN = {
 /** @param {string} event */
 const eventText = (event) => ({ node_down: 'when a board goes offline', node_up: 'when a board is back online' })[event]
   ?? `on ${event.replace('node_', 'board_').replaceAll('_', ' ')}`;
-const START = 'function NAME(params, event) {\n  return ring.me.name\n}\n';
-/** Code to start from, for each device. */
-const NOTIFY = "function NAME(params, event) {\n  const text = event.key ? event.key + ' is ' + JSON.stringify(event.value) : 'Hello from roundel'\n"
-  + "  return ring.request('DEVICE', {method: 'POST', body: text}).status\n}\n";
+/** The dismissed failures that this browser remembers. */
+const DISMISSED_MAX = 100;
 
-const dialog = find('script-editor');
-const name = find('script-name');
-const code = find('script-code');
-const fault = find('script-editor-fault');
-const result = find('script-result');
-/** The definition in the editor, as it was set; null for a new one. */
-let opened = null;
-let openedKind = 'method';
+let dismissed = JSON.parse(recall('dismissed-runs') ?? '[]');
 /** The definitions in the table, by their versions. */
 let listed = '';
 let asking = 0;
 let program = { methods: [], devices: [] };
-let initialCode = '';
+let hasResumed = false;
 
 export function start() {
   for (const kind of ['timer', 'trigger', 'device']) find(`${kind}-new`).addEventListener('click', () => open(null, kind));
   find('script-new').addEventListener('click', () => open(null, 'method'));
-  protect('script-editor', () => code.value !== initialCode);
-  find('script-start').addEventListener('change', ({ target }) => {
-    if (code.value !== initialCode) return complain('Your code is kept. To start from an example, choose Cancel and begin again.');
-    code.value = target.value ? NOTIFY.replace('DEVICE', target.value) : START;
-    initialCode = code.value;
-    return undefined;
-  });
-  find('script-form').addEventListener('submit', save);
-  find('script-try').addEventListener('click', tryOut);
-  find('script-cancel').addEventListener('click', () => dialog.close());
-  find('script-remove').addEventListener('click', () => {
-    dialog.close();
-    remove(opened.name, openedKind);
-  });
+  editor.start(saved, remove);
   find('script-log').addEventListener('toggle', load);
   setInterval(() => {
     if (router.isShown('automations') && !asking) load();
@@ -86,14 +63,16 @@ export async function load() {
     const lists = membersOf(text);
     program = JSON.parse(text);
     const all = LISTS.flatMap(([member, kind]) => elementsOf(lists[member] ?? '[]').map((it) => [rule.parse(it), kind]));
-    list(all);
-    const isOpen = find('script-log').open;
-    const runs = isOpen || all.length > 0 ? await run.ask(!isOpen) : [];
-    if (isOpen) run.show(runs);
-    for (const { cells, dataset } of find('script-rows').rows) {
-      const last = dataset.runs && runs.find((it) => [it.name, it.via].includes(dataset.runs));
-      say(cells[4], last ? `${last.time_ms ? `${moment(last.time_ms)}, ` : ''}${run.outcomeOf(last)}` : '–');
+    if (!hasResumed) editor.resume();
+    hasResumed = true;
+    const runs = await run.ask(true);
+    list([...all, ...failedTimers(all, runs)]);
+    for (const row of find('script-rows').rows) {
+      const last = row.dataset.runs && runs.find((it) => [it.name, it.via].includes(row.dataset.runs));
+      const text = last ? `${last.time_ms ? `${moment(last.time_ms)}, ` : ''}${run.outcomeOf(last)}` : '–';
+      render(row.cells[4], text, () => [last && run.hasFailed(last) ? run.failure(text) : text]);
     }
+    if (find('script-log').open) run.show(await run.ask(false));
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     // The state of the link is told at the top of the page.
@@ -101,6 +80,20 @@ export async function load() {
   } finally {
     asking -= 1;
   }
+}
+
+/** A timer that fires once is removed then. If its run has failed, the record of runs still has it. */
+function failedTimers(all, runs) {
+  const last = new Map(runs.filter((it) => it.cause === 'timer').toReversed().map((it) => [it.via ?? it.name, it]));
+  return [...last].filter(([name, it]) => run.hasFailed(it) && !all.some(([other]) => other.name === name))
+    .map(([name, it]) => [{ name, version: `${name} ${it.time_ms ?? it.number}`, hasEnded: true }, 'timer'])
+    .filter(([it]) => !dismissed.includes(it.version));
+}
+
+function dismiss({ version }) {
+  dismissed = [...dismissed, version].slice(-DISMISSED_MAX);
+  remember('dismissed-runs', dismissed);
+  load();
 }
 
 /** Rows stay while their definitions do, and so does the focus. */
@@ -112,7 +105,7 @@ function list(all) {
   all.forEach(([it], place) => say(table.rows[place].cells[3], nextOf(it.duty)));
   find('script-empty').hidden = all.length > 0;
   table.parentElement.hidden = all.length === 0;
-  say(find('script-count'), all.length > 0 ? many(all.length, 'definition') : '');
+  say(find('script-count'), all.length > 0 ? many(all.filter(([it]) => !it.hasEnded).length, 'definition') : '');
 }
 
 function row(it, kind) {
@@ -122,10 +115,11 @@ function row(it, kind) {
     { role: 'row', 'data-runs': kind !== 'device' && it.name },
     make('th', { role: 'rowheader', scope: 'row' }, it.name),
     cell('Kind', wordOf(kind)),
-    cell('Runs', it.paused ? 'paused' : String(WHEN[kind](it))),
+    cell('Runs', it.hasEnded ? 'not again' : it.paused ? 'paused' : String(WHEN[kind](it))),
     cell('Next'),
     cell('Last run'),
-    make('td', { role: 'cell', class: 'acts' }, button('Edit', () => open(it, kind), 'plain', `Edit ${it.name}`)),
+    make('td', { role: 'cell', class: 'acts' }, kind === 'method' && !it.paused ? button('Run…', () => runNow(it.name), 'plain', `Run ${it.name}`) : null,
+      it.hasEnded ? button('Dismiss', () => dismiss(it), 'plain', `Dismiss ${it.name}`) : button('Edit', () => open(it, kind), 'plain', `Edit ${it.name}`)),
   );
 }
 
@@ -138,13 +132,11 @@ function nextOf(duty) {
   return duty.next_ms === null ? '–' : `in ${duration(duty.next_ms)}${where}`;
 }
 
-/** What was set, without what is told of it. */
-function own(it) {
-  return Object.fromEntries(Object.entries(it).filter(([member]) => !ABOUT.includes(member)));
-}
-
 /** Opens the form of a timer, a trigger or a device. */
-function openForm(old, kind) {
+function openForm(it, kind) {
+  const old = own(it ?? {});
+  // What Save replaces: the definition as it was opened, or as the user was told since.
+  let base = it?.version;
   const form = rule.FORMS[kind];
   const choices = { methods: program.methods.map((it) => it.name), zone: program.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone };
   edit({
@@ -154,14 +146,18 @@ function openForm(old, kind) {
     remove: old.name && (() => remove(old.name, kind)),
     async submit(values) {
       const definition = { ...old, name: values.name.trim(), paused: values.paused, ...form.members(values) };
-      if (!old.name) checkIsNew(await call('get_program', {}), kind, definition.name);
-      await saved(definition.name, await call(`set_${kind}`, rule.stringify(definition)));
+      const text = rule.stringify(definition);
+      const stored = definitionIn(await call('get_program', {}), kind, definition.name);
+      if (!it && stored) throw new Failure(`${definition.name} is defined already. Choose another name, or edit that.`);
+      if (stored?.version !== base) {
+        base = stored?.version;
+        say(find('form-go'), stored ? 'Replace' : 'Save');
+        throw new Failure(stored ? `${definition.name} was changed elsewhere while you edited it. Choose Replace to overwrite that, or Cancel to keep it.`
+          : `${definition.name} has ended or was removed while you edited it. Choose Save again to bring it back.`);
+      }
+      await saved(definition.name, await call(`set_${kind}`, text));
     },
   });
-}
-
-function checkIsNew(now, kind, wanted) {
-  if (now[`${kind}s`].some((it) => it.name === wanted)) throw new Failure(`${wanted} is defined already. Choose another name, or edit that.`);
 }
 
 function saved(what, { warning }) {
@@ -169,92 +165,49 @@ function saved(what, { warning }) {
   return load();
 }
 
-function open(it, kind) {
-  if (rule.FORMS[kind]) return openForm(own(it ?? {}), kind);
-  opened = it && { ...own(it), paramsText: undefined };
-  openedKind = kind;
-  const isMethod = kind === 'method';
-  say(find('script-title'), `${it ? 'Edit' : 'New'} ${wordOf(kind)}`);
-  name.value = it?.name ?? '';
-  name.readOnly = it !== null;
-  code.value = isMethod ? (it?.code ?? START) : JSON.stringify(opened, null, 2);
-  initialCode = code.value;
-  find('script-start').parentElement.hidden = it !== null || program.devices.length === 0;
-  find('script-start').replaceChildren(make('option', { value: '' }, 'An empty script'),
-    ...program.devices.map((device) => make('option', { value: device.name }, `A message to ${device.name}`)));
-  say(find('script-label'), isMethod ? 'JavaScript that defines a function of this name' : 'Definition, as JSON');
-  find('script-params').parentElement.hidden = !isMethod;
-  find('script-try').hidden = !isMethod;
-  find('script-remove').hidden = it === null;
-  complain('');
-  say(result, '');
-  dialog.showModal();
-  return (it ? code : name).focus();
+const open = (it, kind) => (rule.FORMS[kind] ? openForm(it, kind) : editor.open(it, kind, program.devices));
+
+function runNow(name) {
+  edit({
+    title: `Run ${name}`,
+    word: 'Run',
+    texts: ['This is a real run: the script writes keys and switches devices.'],
+    fields: [{ name: 'params', label: 'Parameters, as a JSON object or array (optional)', isOptional: true }],
+    async submit({ params }) {
+      if (!isStructured(params.trim() || '{}')) throw new Failure('The parameters are no JSON object or array. For example: {"level": 3}');
+      const parts = [];
+      await withOutput(name, async () => [`Returns ${await callText(name, params.trim())}`], (text) => parts.push(make('pre', { class: 'mono result' }, text)))
+        .catch((error) => parts.unshift(make('p', { class: 'fault', role: 'alert' }, ...explained(error))));
+      reveal(`Run of ${name}`, parts);
+      load();
+    },
+  });
 }
 
-/** The function's name: those have no dashes. */
-const functionOf = (text) => text.replaceAll('-', '_');
-
-/** The code as it is typed, for the name that is typed. */
-const typed = () => code.value.replace(/\bfunction NAME\b/, `function ${functionOf(name.value)}`);
-
-async function attempt(work) {
-  complain('');
-  say(result, '');
-  if (!name.value) return complain('Give the script a name.');
-  // To a board, empty code means that the method goes.
-  if (!code.value.trim()) return complain('There is no code. Write some, or choose Remove.');
+function isStructured(text) {
   try {
-    await work();
-  } catch (error) {
-    if (error instanceof SyntaxError) return complain(`This is not JSON: ${error.message}.`);
-    if (!(error instanceof Failure)) throw error;
-    return complain(error.message);
+    return JSON.parse(text) instanceof Object;
+  } catch {
+    return false;
   }
-  return undefined;
 }
 
-function tryOut() {
-  attempt(async () => {
-    const params = JSON.parse(find('script-params').value.trim() || 'null');
-    const called = `\n;${functionOf(name.value)}(params, {cause: 'call', name: ${JSON.stringify(name.value)}})`;
-    const { next } = await call('get_script_log', { name: 'job', last: true });
-    const said = [];
-    try {
-      const told = await call('post_job', { code: typed() + called, params, timeout: 5000 }, undefined, true);
-      const would = told.would.map((it) => `would ${it.method} ${JSON.stringify(it.params)}`);
-      said.push(`Returns ${JSON.stringify(told.result)}`, ...would);
-    } finally {
-      const { lines } = await call('get_script_log', { name: 'job', after: next });
-      say(result, [...said, ...lines.map((line) => `prints ${line.text}`)].join('\n'));
-    }
-  });
+/** Names what stops working without a definition. Code is only searched for the name in quotes. */
+async function dependentsOf(gone) {
+  const [now, { hooks }] = await Promise.all([call('get_program', {}), call('get_credentials', {})]);
+  const isQuoted = (code = '') => [...'\'"`'].some((quote) => code.includes(quote + gone + quote));
+  const all = [...LISTS.flatMap(([member, kind]) => (now[member] ?? []).map((it) => [it, wordOf(kind)])), ...hooks.map((it) => [it, 'webhook'])];
+  return all.filter(([it, word]) => (word === 'webhook' || it.name !== gone) && ([it.method, it.src, it.dest].includes(gone) || isQuoted(it.code)))
+    .map(([it, word]) => `the ${word} ${it.name}`);
 }
 
-function save(event) {
-  event.preventDefault();
-  attempt(async () => {
-    // Settings may have changed since the editor was opened.
-    const { methods } = await call('get_program', {});
-    const current = (wanted) => methods.find((it) => it.name === wanted);
-    const definition = openedKind === 'method'
-      ? { ...own(current(name.value) ?? opened ?? {}), name: name.value, code: typed() } : JSON.parse(code.value);
-    if (!opened) checkIsNew({ methods }, 'method', definition.name);
-    const answer = await call(`set_${openedKind}`, definition);
-    dialog.close();
-    await saved(definition.name, answer);
-  });
-}
-
-function remove(gone, kind) {
-  ask(`Remove ${gone}?`, ['It is removed from every board. This cannot be undone.'], 'Remove', async () => {
+async function remove(gone, kind) {
+  const dependents = await dependentsOf(gone).catch(() => null);
+  const warning = dependents ? dependents.length > 0 && `These use it, and fail without it: ${dependents.join(', ')}.` : 'The board cannot say now what uses it.';
+  ask(`Remove ${gone}?`, [...warning ? [make('p', { class: 'notice' }, warning)] : [], 'It is removed from every board. This cannot be undone.'], 'Remove', async () => {
     await call(`remove_${kind}`, { name: gone });
+    editor.close();
     say(find('script-done'), `${gone} is removed.`);
     await load();
   });
-}
-
-function complain(text) {
-  say(fault, text);
-  fault.hidden = text === '';
 }

@@ -2,7 +2,7 @@
 
 import { poll } from './wire.js';
 import { make } from './word.js';
-import { button, byId, render, report } from './dom.js';
+import { button, byId, details, recall, remember, render, report } from './dom.js';
 import * as computer from './computer.js';
 import * as computers from './computers.js';
 import * as inventory from './inventory.js';
@@ -14,14 +14,12 @@ import * as router from './router.js';
 import * as summary from './summary.js';
 import * as zone from './zone.js';
 
-/** Remembers in this browser that the optional steps were done or skipped. */
-const FINISHED = 'roundel-set-up';
 const POLL_MS = 3000;
 const OPTIONAL_STEPS = 3;
 /** @type {?{hasZone: boolean, hasTarget: boolean, hasBackup: boolean, awaited?: string}} Known only to the owner. */
 let optional = null;
-/** @type {Set<string>} */
-const skipped = new Set();
+/** @type {Set<string>} The titles of the steps that were skipped in this browser. */
+const skipped = new Set(JSON.parse(recall('skipped-steps') ?? '[]'));
 /** Returns the bucket that is watched, while no backup has arrived. */
 const awaited = () => (optional?.hasBackup === false ? optional.awaited : undefined);
 
@@ -29,13 +27,8 @@ export function start() {
   setInterval(() => router.isShown('overview') && optional?.hasBackup === false && notify.expectsWrites() && load(), POLL_MS);
 }
 
-/** Whether the optional steps were done or skipped. */
-let isFinished = false;
-try {
-  isFinished = localStorage.getItem(FINISHED) !== null;
-} catch {
-  // The browser blocks storage, so the steps are offered on each visit until they are done.
-}
+/** Whether the optional steps were done or skipped in this browser. */
+let isFinished = recall('set-up') !== null;
 
 /** Finds out which of the optional steps are done. */
 export async function load() {
@@ -54,12 +47,14 @@ export async function load() {
 
 function finish() {
   [isFinished, optional] = [true, null];
+  remember('set-up', true);
   show();
-  try {
-    localStorage.setItem(FINISHED, 'done');
-  } catch {
-    // As above.
-  }
+}
+
+/** @param {string} title */
+function skipStep(title) {
+  remember('skipped-steps', [...skipped.add(title)]);
+  show();
 }
 
 export function show() {
@@ -67,7 +62,7 @@ export function show() {
   const isOwner = owner.rules();
   /** @type {[isDone: boolean, title: string, text: string, ...import('./dom.js').Action][]} */
   const steps = [
-    [session.claimed, 'Set a password', `It makes you the owner, on every board of this ring.${key.fingerprint()}`, 'Set a password', owner.enter],
+    [session.claimed, 'Set a password', 'It makes you the owner, on every board of this ring.', 'Set a password', owner.enter],
     ...machine.diskSteps(),
     [optional?.hasZone === true, 'Set the time zone', 'Messages then show your own time.', `Use ${zone.BROWSER_ZONE}`, () => zone.choose(load)],
     [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', () => notify.add(load)],
@@ -78,15 +73,15 @@ export function show() {
   if (isFinished) steps.splice(-OPTIONAL_STEPS);
   const next = steps.findIndex(([isDone, title]) => !isDone && !skipped.has(title));
   if (next < 0 && !isFinished) finish();
-  const skip = () => (isOwner && next > 0 ? skipped.add(steps[next][1]) && show() : finish());
+  const skip = () => (isOwner && next > 0 ? skipStep(steps[next][1]) : finish());
   const isRequired = next === 0 && (session.access === 'provisional' || !isFinished);
   const isShown = session.access !== 'open' && !key.isWaiting() && (isRequired || (next > 0 && (isFinished ? isOwner : optional !== null)));
-  // A board restarts when it moves to its disk, which ends a session at its own address.
-  if (next > 0 && !isOwner) steps[next].splice(3, 2, 'Log in to continue', owner.enter);
   byId('setup').hidden = !isShown;
-  render(byId('setup-steps'), [steps, next, isShown], () => steps.map(([isDone, title, text, label, action], at) => isShown && make('li',
+  const fingerprint = next === 0 ? key.fingerprint() : '';
+  render(byId('setup-steps'), [steps, next, isShown, fingerprint], () => steps.map(([isDone, title, text, label, action], at) => isShown && make('li',
     { class: isDone ? 'finished' : null, 'aria-current': at === next && 'step' },
-    make('div', {}, make('b', {}, title, isDone ? make('span', { class: 'unseen' }, ' (done)') : null), at === next ? make('p', { class: 'quiet' }, text) : null),
+    make('div', {}, make('b', {}, title, isDone ? make('span', { class: 'unseen' }, ' (done)') : null), at === next ? make('p', { class: 'quiet' }, text) : null,
+      at === next && fingerprint ? details(fingerprint) : null),
     at === next && session.access !== 'provisional' ? button('Skip', skip, 'plain') : null,
     at === next && label ? button(label, action, 'strong') : null)));
 }

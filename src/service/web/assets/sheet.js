@@ -130,7 +130,7 @@ export function showSheet({ title, parts, question, complete }) {
   report('sheet-confirm', question?.answer ?? '');
   report('sheet-fault', '');
   byId('sheet-revokes').hidden = !question?.revokes;
-  byId('sheet-confirm').onclick = () => question?.confirm().then(() => dialog.close(), (error) => report('sheet-fault', error.message));
+  byId('sheet-confirm').onclick = () => question?.confirm().then(() => dialog.close(), (error) => report('sheet-fault', error));
   byId('sheet-print').onclick = async () => {
     await complete?.();
     print();

@@ -97,8 +97,8 @@ export const stop = (site, { share, restore: isRestore }) => ask(`Stop ${isResto
  */
 export function restoreRing(site, { held, held_parts: parts = [], earlier_ring: isEarlier }) {
   const title = `Restore everything from ${site.name}`;
-  const what = isEarlier ? 'This brings back your backups, files, keys and settings.' : 'This brings back the buckets that this ring lacks.';
-  const text = `Nothing here is replaced: a bucket that has files gets its copy beside it, as NAME-restored.${isEarlier ? ' The off-site copy then goes on by itself.' : ''}`;
+  const what = isEarlier ? 'This brings back your backups, files, keys and settings.' : 'This brings back the folders that this ring lacks.';
+  const text = `Nothing here is replaced: a folder that has files gets its copy beside it, as NAME-restored.${isEarlier ? ' The off-site copy then goes on by itself.' : ''}`;
   /** @param {boolean} [isBefore] */
   const start = (isBefore) => call('restore_copy', { site: site.name, share: EVERYTHING, before_change: isBefore });
   if (!held && !site.encryption?.is_locked) return ask(`${title}?`, [what, text], 'Restore', () => start());
@@ -118,11 +118,11 @@ export function restoreOne(site) {
   /** @param {string} share The keys and scripts of a whole ring return only to their places. */
   const hasTarget = (share) => !(whole && share === KEYS);
   editRestore(site, {
-    title: `Restore one bucket from ${name}`,
+    title: `Restore one folder from ${name}`,
     word: 'Restore',
     fields: [
       { name: 'share', label: 'Bucket', options: (whole?.parts ?? copies).map((it) => [it.share, shareText(it.share)]) },
-      { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.', when: ({ share }) => hasTarget(share) },
+      { name: 'to', label: 'Into the folder', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.', when: ({ share }) => hasTarget(share) },
       { name: 'time', label: 'As it was at', type: 'datetime-local', isOptional: true, hint: 'If empty, the latest copy.' },
       { name: 'partial', label: 'Take what is left, if that time has partly expired', type: 'checkbox', when: ({ time }) => time !== '' }],
     submit: ({ share, to, time, partial }) => call('restore_copy', {

@@ -181,7 +181,7 @@ export function configure(site) {
       // A group that was set elsewhere may have a comma in its name.
       carry: carry === site.carry.join(', ') ? undefined : listOf(carry),
     }),
-    remove: () => ask(`Remove ${name}?`, ['The link ends, and neither side’s copies are updated any more. They stay, as ordinary buckets.'],
+    remove: () => ask(`Remove ${name}?`, ['The link ends, and neither side’s copies are updated any more. They stay, as ordinary folders.'],
       'Remove', () => call('remove_site', { name })),
   });
 }

@@ -33,7 +33,7 @@ export async function openSheet(name, isOffer = false) {
       paragraph('The copy is encrypted. This key opens it, also if you forget your ring’s password. The backup of a computer needs the password on its own sheet.'),
       make('p', { class: 'blank' }, 'Where the copy is, and the password of its page:'),
       make('h3', {}, 'Get a few files back'),
-      steps(`On the network at ${name}, go to \`roundel.local\`, and log in.`, 'Under Sites, find the bucket, and choose Open.', 'Type the key above. Download a file, a folder or everything.'),
+      steps(`On the network at ${name}, go to \`roundel.local\`, and log in.`, 'Under Sites, find the folder, and choose Open.', 'Type the key above. Download a file, a folder or everything.'),
       make('h3', {}, 'Get everything back'),
       steps('Set up a new ring, and choose Invite a site under Sites.', `On the page of ${name}, choose Pair again under Sites, and paste the invitation.`,
         'On the new ring’s page, choose Restore everything, and type the key above.'),

@@ -84,7 +84,7 @@ export function reportLinkOf(path) {
 export function encryptionOf({ name, encryption }) {
   if (!encryption) return '';
   const { readable, waits_for: waitsFor } = encryption;
-  const next = { keeper: `Encryption begins once ${name} is updated. New buckets wait for that.`, owner: 'Encryption begins once you log in again, or confirm the recovery sheet.', none: '' }[waitsFor ?? 'none'];
+  const next = { keeper: `Encryption begins once ${name} is updated. New folders wait for that.`, owner: 'Encryption begins once you log in again, or confirm the recovery sheet.', none: '' }[waitsFor ?? 'none'];
   if (readable.length > 0) return `${name} can still read ${some(readable)}. ${next || 'Encryption is under way.'}`;
   if (next) return next;
   if (encryption.is_locked) return 'Encrypted. A restore needs the recovery sheet of your earlier ring, or its password.';
@@ -124,7 +124,7 @@ export function showParts(place, whole, open) {
   const behind = rows.filter(({ state }) => state[0] !== 'good');
   const sorted = [...behind, ...rows.filter((it) => !behind.includes(it))];
   const buckets = all.filter((it) => !isKeys(it.share)).length;
-  const title = [buckets > 0 && many(buckets, 'bucket'), buckets < all.length && (buckets > 0 ? 'keys and scripts' : 'Keys and scripts')].filter(Boolean).join(', ');
+  const title = [buckets > 0 && many(buckets, 'folder'), buckets < all.length && (buckets > 0 ? 'keys and scripts' : 'Keys and scripts')].filter(Boolean).join(', ');
   render(summary, [title, behind.length], () => [behind.length > 0 ? `${title} (${count(behind.length)} not complete)` : title]);
   render(list, all.length, () => all.map(() => make('li', {}, make('p', { class: 'fact' }), make('div', {}))));
   sorted.forEach(({ part, state: [tone, text] }, at) => {

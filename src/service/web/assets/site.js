@@ -57,7 +57,7 @@ export async function load() {
     report('site-fault', '');
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    report('site-fault', error.message);
+    report('site-fault', error);
   } finally {
     answered = Math.max(answered, mine);
   }
@@ -111,7 +111,7 @@ function linkOf({ paired, linked, last_seen_ago_s: seconds }) {
 }
 
 /** @param {Error} error */
-const showFault = (error) => report('site-fault', error.message);
+const showFault = (error) => report('site-fault', error);
 
 /** @param {?string} problem */
 const fault = (problem) => (problem ? make('p', { class: 'fault' }, ...quoted(problem)) : null);
@@ -136,7 +136,7 @@ function ringThere(site) {
   const due = sheet.length > 0 && !encryption?.has_sheet ? SHEET : undefined;
   if (!copy) {
     const missing = linked ? `Now choose “Keep a copy” under Sites on the page of ${name}.` : 'Its copy is shown while there is a link.';
-    return [{ title, note: isShared ? missing : `Every backup and bucket, also later ones, can be kept at ${name}, encrypted.`, actions: sharing, main: due ?? (site.offers_ring || site.ring_copy ? undefined : SHARE) }];
+    return [{ title, note: isShared ? missing : `Every backup and folder, also later ones, can be kept at ${name}, encrypted.`, actions: sharing, main: due ?? (site.offers_ring || site.ring_copy ? undefined : SHARE) }];
   }
   /** @type {import('./dom.js').Action[]} */
   const restoring = isRestoring ? [] : [[RESTORE, () => copying.restoreRing(site, copy)], ['Restore one bucket…', () => copying.restoreOne(site)]];
@@ -175,7 +175,7 @@ function restores({ name, copies, ring_restore: whole }) {
     return {
       title: `Restore of ${copy !== whole ? copying.shareText(copy.share) : copy.only_keys ? 'keys and scripts' : 'everything'}`,
       copy,
-      note: [copy.bucket && `Into the bucket ${copy.bucket}.`, listed('Beside your files:', copy.beside ?? []), copy.note, next].filter(Boolean).join(' '),
+      note: [copy.bucket && `Into the folder ${copy.bucket}.`, listed('Beside your files:', copy.beside ?? []), copy.note, next].filter(Boolean).join(' '),
       actions: [...resume, copy.done || copy.stopped ? ['Dismiss', () => change(name, copy, { stop: true })] : ['Stop…', () => copying.stop(name, copy)]],
     };
   });

@@ -32,7 +32,7 @@ async function send(url, options) {
   const response = await fetch(url, options).catch(() => null);
   if (response?.ok) return response;
   const error = (await response?.json().catch(() => null))?.error;
-  throw new Failure(error ? failureOf(error).message : NO_ANSWER, response?.status);
+  throw Object.assign(error ? failureOf(error) : new Failure(NO_ANSWER), { code: response?.status });
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { Failure, call, poll } from './wire.js';
 import { called, make } from './word.js';
-import { button, download } from './dom.js';
+import { download, explained } from './dom.js';
 import { edit, reveal } from './dialog.js';
 
 /**
@@ -13,21 +13,16 @@ import { edit, reveal } from './dialog.js';
 /** The board's system checks the code within this many seconds. */
 const CHECK_S = 8;
 
-/**
- * Returns the lines for a board's card.
- * @param {Board} board
- * @param {Software} software
- * @param {boolean} isOwner
- */
-export const linesOf = (board, { age, is_old: isOld, has_update_key: hasKey }, isOwner) => [
-  age && make('p', { class: isOld ? 'notice' : 'quiet' }, `${age}.`),
-  isOwner && !hasKey && button('Allow updates…', () => askForKey(board), null, `Allow updates on ${called(board)}`),
-  isOwner && button('Boot report', () => saveReport(board), 'plain', `Boot report of ${called(board)}`),
-];
+/** @type {(software: Software) => ?HTMLElement} */
+export const ageOf = ({ age, is_old: isOld }) => (age ? make('p', { class: isOld ? 'notice' : 'quiet' }, `${age}.`) : null);
+
+/** @type {(board: Board, software: Software) => import('./dom.js').Action[]} */
+export const actionsOf = (board, { has_update_key: hasKey }) => [
+  ...hasKey ? [] : [/** @type {import('./dom.js').Action} */ (['Allow updates…', () => askForKey(board)])], ['Boot report', () => saveReport(board)]];
 
 /** @param {Board} board */
 const saveReport = (board) => call('get_boot_report', {}, board.hash).then(
-  ({ text }) => download('boot-report.txt', new Blob([text])), (error) => reveal('Boot report', [error.message]));
+  ({ text }) => download('boot-report.txt', new Blob([text])), (error) => reveal('Boot report', explained(error)));
 
 /** @param {Board} board */
 function askForKey(board) {

@@ -80,19 +80,19 @@ function lacksThird({ room_by_replicas: [, two = 0, three] = [], full_boards: fu
  * @returns {(HTMLElement | string)[]}
  */
 function describeRoom({ room_bytes: room, writable_bytes: writable, limited_by: limit }) {
-  if (isSingle()) return [make('b', {}, bytes(room)), ' of room left, with one replica'];
+  if (isSingle()) return [make('b', {}, bytes(room)), ' of room left, with one copy'];
   return [make('b', {}, bytes(room)), ` of room left${limit ? `, limited by ${named(limit)}` : ''}`,
-    ...(0.9 * writable > room ? [' · ', make('b', {}, bytes(writable - room)), ' more with one replica'] : [])];
+    ...(0.9 * writable > room ? [' · ', make('b', {}, bytes(writable - room)), ' more with one copy'] : [])];
 }
 
 /** @param {number} replicas */
 const wantReplicas = (replicas) => call('check_data', { action: 'file_replicas', replicas }).then(load);
-const acceptTwo = () => ask('Accept two replicas for files?', ['Files for which only two boards have room are kept on those two. '
-  + 'They survive the loss of one of those, but not of both. Keys keep three replicas.'], 'Accept', () => wantReplicas(2));
+const acceptTwo = () => ask('Accept two copies for files?', ['Files for which only two boards have room are kept on those two. '
+  + 'They survive the loss of one of those, but not of both. Keys keep three copies.'], 'Accept', () => wantReplicas(2));
 
 /** @param {FileState} now */
 function describeReplicas(now) {
-  const counts = ['one replica', 'two replicas', 'three replicas'].map((name, index) => {
+  const counts = ['one copy', 'two copies', 'three copies'].map((name, index) => {
     const amount = now.bytes_by_replicas?.[index];
     return amount ? `${bytes(amount)} with ${name}` : '';
   });
@@ -104,7 +104,7 @@ function describeReplicas(now) {
 export function remedies() {
   /** @type {import('./dom.js').Action[]} */
   const all = state?.unfinished_bytes ? [['Drop unfinished uploads…', dropUploads]] : [];
-  if (state && lacksThird(state) && !state.accepts_two_replicas) all.push(['Accept two replicas…', acceptTwo]);
+  if (state && lacksThird(state) && !state.accepts_two_replicas) all.push(['Accept two copies…', acceptTwo]);
   return all;
 }
 
@@ -123,10 +123,10 @@ function show() {
       ...(now.history_bytes ? [make('p', { id: 'space-history' }, `Removed and replaced files take ${bytes(now.history_bytes)} in the trash, as of the last hourly count.`)] : []),
       ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
         ...(owner.storesFiles() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
-      ...now.damaged_buckets.map((name) => make('p', {}, `The bucket ${name} has damaged files.`)),
+      ...now.damaged_buckets.map((name) => make('p', {}, `The folder ${name} has damaged files.`)),
       ...alerts.map(({ text, headline, advice }) => make('div', { class: 'fact' }, icon('diamond', 'warn'), make('p', {}, ...quoted(named(headline ? `${headline}. ${advice}` : text))))),
       ...(owner.rules() && lacksThird(now) ? [make('div', { class: 'buttons' }, now.accepts_two_replicas
-        ? button('Warn about two replicas', () => wantReplicas(3)) : button('Accept two replicas…', acceptTwo))] : []),
+        ? button('Warn about two copies', () => wantReplicas(3)) : button('Accept two copies…', acceptTwo))] : []),
     ];
   });
 }

@@ -56,7 +56,7 @@ function showBackups() {
 function room() {
   const left = space.roomBytes();
   if (left === Infinity) return [['', space.absentText()]];
-  return [[space.isLow() || space.isSingle() ? 'warn' : 'good', `${bytes(left)} left${space.isSingle() ? ' with one replica' : ''}, ${bytes(space.storedBytes())} stored`]];
+  return [[space.isLow() || space.isSingle() ? 'warn' : 'good', `${bytes(left)} left${space.isSingle() ? ' with one copy' : ''}, ${bytes(space.storedBytes())} stored`]];
 }
 
 /** @returns {Fact[]} */
@@ -108,7 +108,7 @@ export function show() {
     const parts = [total?.writtenMs && `Written ${ago(total.writtenMs)}`, total && `${many(total.files, 'file')}, ${bytes(total.bytes)}`];
     return { bucket, text: parts.filter(Boolean).join(' · ') || '–', mayWatch: notify.targets() !== undefined && !notify.expectationOf(bucket) };
   });
-  const empty = !listing ? 'The buckets cannot be listed now.' : backups?.length ? 'Nothing but the backups.'
+  const empty = !listing ? 'The folders cannot be listed now.' : backups?.length ? 'Nothing but the backups.'
     : owner.storesFiles() ? 'None yet. Choose Back up this computer under Backups.' : 'Log in to see them.';
   render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, mayWatch }) => make('li', {},
     make('div', {}, make('a', { href: `#/${routeOf({ bucket, key: '' })}` }, bucket), make('p', { class: 'quiet' }, text)),

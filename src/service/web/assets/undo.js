@@ -222,7 +222,7 @@ export const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({
   };
   const [amount, other] = [await walk({ count: true }), history.numbered && !afterMs ? 'Remove those too' : undefined];
   const texts = [afterMs ? `This drops the old versions that were written after ${moment(afterMs)}, when the undone change began: ${amount}. Check your files first, and restore from the trash whatever you stored since.`
-    : `This drops all removed and replaced files of the whole bucket: ${amount}.`,
+    : `This drops all removed and replaced files of the whole top folder: ${amount}.`,
   isRisky && `Your undo did not restore the files that were lost after ${moment(history.needed_until_ms)}. They would be gone for good.`,
   other && `S3 versioning keeps ${many(history.numbered, 'more version')} (${bytes(history.numbered_bytes)}) without a time limit.`, 'It cannot be undone.'];
   const answer = !signal.aborted && await choose(`Empty the trash of ${bucket}?`, texts.filter(Boolean).map(String), 'Remove', other);

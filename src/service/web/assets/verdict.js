@@ -1,7 +1,7 @@
 // The verdict on the Overview: healthy, degraded or needs you, with each cause and its button.
 
 import { poll } from './wire.js';
-import { icon, make, many, named, say } from './word.js';
+import { called, icon, make, many, named, pageOf, say } from './word.js';
 import { button, byId, quoted, render } from './dom.js';
 import { actionsOf } from './remedy.js';
 import * as key from './key.js';
@@ -20,6 +20,7 @@ import * as router from './router.js';
  * @property {import('./dom.js').Action[]} [actions]
  */
 
+const LINKS_MAX = 4;
 /** @type {Record<string, string>} */
 const WORDS = { healthy: 'Healthy', degraded: 'Degraded', needs_you: 'Needs you' };
 
@@ -48,14 +49,28 @@ function alertsOf({ alerts }) {
 const onBoards = (copies, fewest = copies) => (fewest < copies ? `at least ${many(fewest, 'board')}` : many(copies, 'board'));
 
 /**
+ * Returns the finding of a page whose board does not answer, with the way to the other boards.
+ * @param {State} state
+ * @returns {Finding}
+ */
+function silence({ node, cluster }) {
+  /** @type {any[]} */
+  const others = (cluster?.nodes ?? []).filter((/** @type {any} */ it) => it.alive && it.addr && it.hash !== node?.hash).slice(0, LINKS_MAX);
+  return {
+    tone: 'bad', title: 'This board does not answer',
+    text: `This board does not answer, so what you see may be out of date. ${others.length ? 'The other boards have the same page.' : 'Check its power and cable, and your own connection.'}`,
+    actions: [...others.map((it) => /** @type {import('./dom.js').Action} */ ([`Open ${called(it)}`, () => location.assign(pageOf(it))])), ['Reload', () => location.reload()]],
+  };
+}
+
+/**
  * @param {State} state
  * @param {boolean} isConnected
  */
 export function show(state, isConnected) {
   /** @type {Finding[]} What only this page knows: its connection, and the decisions of its reader. */
   const own = isConnected ? /** @type {any} */ (key.findings(state.node, state.health.alerts))
-    : [{ tone: 'bad', title: 'This board does not answer', text: 'This board does not answer, so what you see may be out of date. The other boards have the same page.',
-      actions: [['Reload', () => location.reload()]] }];
+    : [silence(state)];
   const all = isConnected ? [...own, ...alertsOf(state.health)] : own;
   if (all.length === 0 && state.health.note) all.push({ tone: 'warn', text: state.health.note });
   const tone = all.some((it) => it.tone === 'bad') ? 'bad' : all.length ? 'warn' : 'good';

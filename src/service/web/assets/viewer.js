@@ -18,6 +18,8 @@ const TAGS = Object.entries({
 const UNREADABLE = 'This browser cannot show this file. Download it instead.';
 const dialog = /** @type {HTMLDialogElement} */ (byId('viewer'));
 addEventListener('hashchange', () => dialog.close());
+// The viewer is one step for Back, which closes it and stays in the folder.
+addEventListener('popstate', () => dialog.close());
 
 /**
  * Returns the element that shows a row, if there is one.
@@ -45,8 +47,13 @@ export function view(rows, { place }) {
     const by = { ArrowLeft: -1, ArrowRight: 1 }[key];
     if (by && !(target instanceof HTMLMediaElement)) step(by);
   };
-  dialog.onclose = () => dialog.open || clear();
+  dialog.onclose = () => {
+    if (dialog.open) return;
+    clear();
+    if (history.state?.isViewer) history.back();
+  };
   step(0);
+  if (!history.state?.isViewer) history.pushState({ isViewer: true }, '');
   dialog.showModal();
 }
 

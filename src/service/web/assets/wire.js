@@ -6,7 +6,17 @@ export class Failure extends Error {
     super(reason);
     this.code = code;
     this.data = data ?? {};
+    /** The board's own words, if they are meant for the command line. */
+    this.details = '';
   }
+}
+
+const UNAUTHORIZED = -32002;
+let onUnauthorized = () => {};
+
+/** Sets the function that learns of every refusal for lack of rights. */
+export function watchRefusals(listener) {
+  onUnauthorized = listener;
 }
 
 const TIME_MAX_MS = 15000;
@@ -20,14 +30,14 @@ export async function callText(method, params, dest, isDry) {
   number += 1;
   const text = typeof params === 'string' ? params : JSON.stringify(params ?? {});
   const to = dest ? `,"dest":${JSON.stringify(dest)},"forward":true` : '';
-  const body = `{"jsonrpc":"2.0","id":${number},"method":"${method}","params":${text}${to}${isDry ? ',"dry":true' : ''}}`;
+  const body = `{"jsonrpc":"2.0","id":${number},"method":"${method}"${text && `,"params":${text}`}${to}${isDry ? ',"dry":true' : ''}}`;
   let answer;
   try {
     const response = await post('/rpc', body, method === 'add_site' ? PAIRING_TIME_MAX_MS : TIME_MAX_MS);
     answer = await response.text();
   } catch {
-    throw new Failure('This board does not answer. The page reconnects by itself; '
-      + 'other boards of the ring have the same data.', 0);
+    throw new Failure('This board does not answer. The page reconnects by itself, '
+      + 'and the Overview links to the other boards.', 0);
   }
   let members;
   try {
@@ -41,7 +51,34 @@ export async function callText(method, params, dest, isDry) {
 }
 
 /** Converts a JSON-RPC error object. */
-export const failureOf = (error) => new Failure(spoken(error), error.code, error.data);
+export function failureOf(error) {
+  if (error.code === UNAUTHORIZED) onUnauthorized();
+  const text = spoken(error);
+  const failure = new Failure(withoutCommands(text), error.code, error.data);
+  if (failure.message !== text) failure.details = text;
+  return failure;
+}
+
+const COMMAND = /`roundel\b|\s--[a-z]{2}/;
+/** The place on the page that does the work of a command. The first match counts. */
+const PLACES = [
+  [/nodes --forget/, 'To remove a board that is lost, choose Remove in its menu under Boards.'],
+  [/`roundel (nodes|leave|join|key (accept|reset|code))/, 'Boards shows what you can do with each board.'],
+  [/`roundel site|--(max|reach|partial|as-of)/, 'Sites shows each copy, and what you can do with it.'],
+  [/`roundel (history|undo|rm|ls)/, 'Open that folder under Files, and choose Trash.'],
+  [/`roundel key (token|s3|hook)/, 'Access has the tokens and keys.'],
+  [/`roundel script/, 'Automations shows the scripts and their runs.'],
+  [/./, 'If this goes on, the Overview says what to do.'],
+];
+
+/** A board gives every client the same reason, whose advice may be a command. This names the view instead. */
+function withoutCommands(text) {
+  const plain = text.replace(/ with --(name|bucket)\b/g, '');
+  if (!COMMAND.test(plain)) return plain;
+  const clauses = plain.split(/(?=; |, or |, and see | \(see )|(?<=\.)(?= )/);
+  const cause = clauses.filter((it) => !COMMAND.test(it)).join('').replace(/^[;, ]+|\.$/g, '');
+  return `${cause || 'The board could not do that'}. ${PLACES.find(([pattern]) => pattern.test(plain))[1]}`;
+}
 
 /** Calls a method and answers its result as a value. */
 export async function call(method, params, dest, isDry) {
@@ -63,6 +100,7 @@ export function poll(method, dest, params) {
 async function sendBatch(calls) {
   const body = JSON.stringify(calls.map(({ request }, id) => ({ jsonrpc: '2.0', id, ...request })));
   const answers = await post('/rpc', body).then((it) => it.json()).catch(() => []);
+  if (calls.some((_, id) => answers[id]?.error?.code === UNAUTHORIZED)) onUnauthorized();
   calls.forEach(({ resolve }, id) => resolve(answers[id]?.result ?? null));
 }
 
@@ -81,7 +119,7 @@ export async function ask(path, body) {
   } catch {
     throw new Failure('This board does not answer. Try again in a moment.', 0);
   }
-  if (!response.ok) throw new Failure(spoken(answer.error ?? {}), answer.error?.code);
+  if (!response.ok) throw failureOf(answer.error ?? {});
   return answer;
 }
 

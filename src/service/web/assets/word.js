@@ -77,6 +77,9 @@ export const labels = new Map();
 /** What people call a board. */
 export const called = (node) => labels.get(node.hash) || node.name || short(node.hash);
 
+/** @type {(board: {addr: string, port: number}, protocol?: string) => string} The URL of a board's own page. */
+export const pageOf = ({ addr, port }, protocol = 'http:') => `${protocol}//${addr.includes(':') ? `[${addr}]` : addr}:${port}/presentation`;
+
 export function cut(text, most) {
   const all = [...text];
   return all.length <= most ? text : all.slice(0, most - 1).join('') + '…';

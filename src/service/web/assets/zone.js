@@ -15,7 +15,7 @@ export const BROWSER_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 export function choose(onChange) {
   edit({
     title: 'Set the time zone',
-    fields: [{ name: 'zone', label: 'Time zone', value: BROWSER_ZONE, hint: 'Messages and new automations use it.' }],
+    fields: [{ name: 'zone', label: 'Time zone', value: BROWSER_ZONE, hint: 'Messages and new timers use it.' }],
     submit: ({ zone }) => call('set_program', { zone: zone.trim() }).then(onChange),
   });
 }

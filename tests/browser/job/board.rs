@@ -1,0 +1,117 @@
+//! The list of boards: refusing, accepting, retiring, erasing and revoking.
+
+use roundel_test_support::browser::Browser;
+use roundel_test_support::wait::until;
+
+use super::{PAGE, as_owner, inspect, log_in};
+use crate::client::PASSWORD;
+use crate::file::{answer, press};
+use crate::process::DEADLINE;
+use crate::remote::OWNER_CODE;
+
+/// Waits until the row of a board has this text.
+#[track_caller]
+fn wait_for_row(browser: &Browser, name: &str, text: &str) {
+    let script = format!(
+        "return [...document.querySelectorAll('#machines > li')]
+            .find((it) => it.querySelector('h3').textContent === {name:?})?.innerText ?? ''"
+    );
+    until(text, DEADLINE * 3, || {
+        let row = browser.run(&script).to_string();
+        row.contains(text).then_some(()).ok_or(row)
+    });
+}
+
+fn confirm_erasure(browser: &Browser, name: &str) {
+    browser.wait_for_text("#form[open]", &format!("Erase {name} for good?"));
+    browser.fill("#field-board", name);
+    browser.click("#form-go");
+}
+
+#[test]
+fn retired_board_is_erased_and_the_list_says_which_still_has_files() {
+    as_owner(&["attic", "cellar", "shed"], |browser, _| {
+        browser.go("boards");
+        press(browser, "Retire shed");
+        answer(browser, "still has your files", "#sure-go");
+        browser.wait_for_text("#notice[open]", "It has left the ring");
+        browser.click("#notice-close");
+        wait_for_row(browser, "shed", "It still has your files");
+
+        press(browser, "Retire cellar");
+        answer(browser, "Retire and erase", "#sure-other");
+        confirm_erasure(browser, "cellar");
+        browser.wait_for_text("#notice[open]", "cellar is erased");
+        browser.click("#notice-close");
+        wait_for_row(browser, "cellar", "has reported that it is erased");
+        wait_for_row(browser, "shed", "It still has your files");
+        inspect(browser, "former");
+
+        press(browser, "Erase shed");
+        browser.wait_for_text("#notice[open] a", "Open the page of shed");
+        let link = browser.run("return document.querySelector('#notice a').href");
+        browser.open(link.as_str().unwrap());
+        log_in(browser, PASSWORD);
+        press(browser, "Erase shed");
+        confirm_erasure(browser, "shed");
+        browser.wait_for_text("#notice[open]", "Show the progress");
+        browser.open(&format!("{PAGE}?enter#/boards"));
+        wait_for_row(browser, "attic", "this board");
+        // A browser has one cookie for all ports of a host.
+        if browser.text("#reader-act") != "Account" {
+            log_in(browser, PASSWORD);
+        }
+        wait_for_row(browser, "shed", "has reported that it is erased");
+    });
+}
+
+#[test]
+fn refused_board_is_accepted_and_a_dead_board_leads_to_it() {
+    as_owner(&["attic"], |browser, boards| {
+        boards.with(|ring| ring.add_with_owner_code("lan0", "cellar", OWNER_CODE));
+        browser.go("boards");
+        press(browser, "Refuse cellar");
+        answer(browser, "you can accept it under Boards", "#sure-go");
+        wait_for_row(browser, "cellar", "refused");
+        assert!(!browser.text("#strip").contains("asks to join"));
+        press(browser, "Accept cellar");
+        answer(browser, "same rights", "#sure-go");
+        wait_for_row(browser, "cellar", "online");
+
+        browser.go("overview");
+        boards.with(|ring| ring.board(0).kill());
+        browser.wait_for_text("#banner button", "Open cellar");
+        // The code of this view has not been loaded.
+        browser.go("files");
+        browser.wait_for_text("#unloaded", "does not answer");
+        browser.go("overview");
+        browser.click("#banner button");
+        browser.wait_for_text("footer", "on cellar");
+    });
+}
+
+#[test]
+fn advice_fits_a_stolen_board() {
+    as_owner(&["attic", "cellar", "shed"], |browser, boards| {
+        browser.go("boards");
+        boards.with(|ring| (1..3).for_each(|at| ring.board(at).kill()));
+        wait_for_row(browser, "cellar", "offline");
+        wait_for_row(browser, "shed", "offline");
+        press(browser, "Lost or stolen shed");
+        browser.wait_for_text("#sure[open]", "Switch on cellar first");
+        inspect(browser, "revoke");
+        browser.click("#sure-cancel");
+        boards.with(|ring| ring.board(1).start());
+        wait_for_row(browser, "cellar", "online");
+        press(browser, "Lost or stolen shed");
+        browser.wait_for_text("#sure[open]", "Revoke shed?");
+        assert!(!browser.text("#sure").contains("Switch on"));
+        browser.click("#sure-go");
+        browser.wait_for_text("#notice[open]", "shed is revoked");
+        browser.click("#notice-close");
+        wait_for_row(browser, "shed", "It cannot join again");
+        browser.go("overview");
+        browser.wait_for_text("#banner", "shed was revoked, so two copies are left");
+        assert!(!browser.text("#banner").contains("cable"));
+    });
+}
