@@ -244,7 +244,7 @@ fn erase_directory(data: &Path, args: &Args) -> Result<End, Failure> {
     };
     // Root must not follow a link that the directory's owner has planted.
     let erased = privilege::drop_privileges(data)
-        .and_then(|()| erasure::begin(data))
+        .and_then(|()| erasure::begin(data, erasure::pending_board(data)))
         .and_then(|()| erasure::finish(&directory, &mut on_event));
     erased.map(End::Files).map_err(|error| {
         let what = format!("cannot erase {name}: {error}");

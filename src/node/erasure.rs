@@ -15,11 +15,12 @@ use tokio::sync::{oneshot, watch};
 use super::signal::Signals;
 use super::task::feed_watchdog;
 use super::{RunError, system};
+use roundel_base::id::Id;
 use roundel_config::Config;
 use roundel_runtime::datadir::DataDir;
 use roundel_runtime::erasure::{self, Event, Outcome};
 use roundel_runtime::privilege;
-use roundel_service::erasure::{PROGRESS_FIELD, Progress};
+use roundel_service::erasure::{BOARD_FIELD, PROGRESS_FIELD, Progress};
 
 /// The limit of an erasure on a disk that is not the board's own.
 pub const REMOVED_EARLIER: &str = "Files that it removed earlier may still be recoverable from its \
@@ -76,14 +77,16 @@ impl Report {
         Report::new(state, format!("{text} {next} {REMOVED_EARLIER}"))
     }
 
-    fn to_response(&self) -> String {
+    fn to_response(&self, board: Option<Id>) -> String {
+        let board = board.map_or_default(|it| format!("{BOARD_FIELD}: {it}\r\n"));
         let refresh = match self.state {
             Progress::Running | Progress::Blocked => "Refresh: 2\r\n",
             Progress::Done | Progress::Partial => "",
         };
         format!(
-            "HTTP/1.1 410 Gone\r\n{PROGRESS_FIELD}: {}\r\n{refresh}Content-Type: text/plain\r\n\
-             Cache-Control: no-store\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{}",
+            "HTTP/1.1 410 Gone\r\n{PROGRESS_FIELD}: {}\r\n{board}{refresh}\
+             Content-Type: text/plain\r\nCache-Control: no-store\r\nConnection: close\r\n\
+             Content-Length: {}\r\n\r\n{}",
             self.state.word(),
             self.text.len(),
             self.text
@@ -102,10 +105,11 @@ pub(super) async fn finish(
 ) -> Result<(), RunError> {
     let mut signals = Signals::new()?;
     let directory = DataDir::lock(&config.data)?;
+    let board = erasure::pending_board(&config.data);
     let (report, shown) = watch::channel(Report::running(0));
     for listener in listeners {
         let shown = shown.clone();
-        tokio::spawn(answer(listener, move || shown.borrow().clone()));
+        tokio::spawn(answer(listener, board, move || shown.borrow().clone()));
     }
     privilege::drop_privileges(&config.data).map_err(system("cannot drop privileges"))?;
     tokio::spawn(feed_watchdog());
@@ -153,25 +157,27 @@ pub(super) async fn finish(
 /// [`RunError`] if the signal handlers cannot be installed.
 pub(super) async fn relay(path: PathBuf, listeners: Vec<TcpListener>) -> Result<(), RunError> {
     let mut signals = Signals::new()?;
+    let board = std::fs::read_to_string(path.with_extension("board"));
+    let board = board.ok().and_then(|it| it.parse().ok());
     let read = move || {
         let line = std::fs::read_to_string(&path).unwrap_or_default();
         Report::from_line(&line).unwrap_or_else(|| Report::running(0))
     };
     for listener in listeners {
-        tokio::spawn(answer(listener, read.clone()));
+        tokio::spawn(answer(listener, board, read.clone()));
     }
     signals.next().await;
     Ok(())
 }
 
 /// Answers one client at a time.
-async fn answer(listener: TcpListener, report: impl Fn() -> Report) {
+async fn answer(listener: TcpListener, board: Option<Id>, report: impl Fn() -> Report) {
     loop {
         let Ok((mut stream, _)) = listener.accept().await else {
             tokio::time::sleep(CLIENT_TIME_MAX).await;
             continue;
         };
-        let response = report().to_response();
+        let response = report().to_response(board);
         let exchange = async {
             stream.read_u8().await?;
             stream.write_all(response.as_bytes()).await?;

@@ -105,6 +105,6 @@ impl Node {
 
 /// Returns once the board is to stop and be erased.
 async fn await_erasure(service: Service, data: PathBuf) {
-    let begin = || roundel_runtime::erasure::begin(&data);
+    let begin = || roundel_runtime::erasure::begin(&data, Some(service.env().id));
     roundel_service::erasure::run(&service, &begin).await;
 }

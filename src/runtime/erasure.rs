@@ -8,9 +8,11 @@
 //! writes are erased. The same holds for a store that is a link or a mount point.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use roundel_base::id::Id;
 
 use crate::datadir::{DataDir, write_atomically};
 pub use crate::overwrite::Remnant;
@@ -63,11 +65,16 @@ pub fn is_pending(data: &Path) -> bool {
     data.join(MARKER).exists()
 }
 
-/// Durably records the owner's decision to erase the directory.
+/// Returns the id of the board whose erasure is pending, if [`begin`] was given one.
+pub fn pending_board(data: &Path) -> Option<Id> {
+    fs::read_to_string(data.join(MARKER)).ok()?.parse().ok()
+}
+
+/// Durably records the owner's decision to erase the directory, with the id of its board.
 ///
 /// # Errors
 /// The directory cannot be written, or its store is a link to a disk that is not attached.
-pub fn begin(data: &Path) -> io::Result<()> {
+pub fn begin(data: &Path, board: Option<Id>) -> io::Result<()> {
     let store = data.join(STORE);
     if store.is_symlink() {
         fs::metadata(&store)?;
@@ -76,7 +83,13 @@ pub fn begin(data: &Path) -> io::Result<()> {
     if !is_pending(data) {
         let _absent = fs::remove_file(data.join(PARTIAL_MARKER));
     }
-    write_atomically(&data.join(MARKER), b"")
+    write_atomically(&data.join(MARKER), b"")?;
+    if let Some(id) = board {
+        // A full disk has no block for this, and must still be erased.
+        let marker = File::create(data.join(MARKER));
+        let _ = marker.and_then(|mut it| write!(it, "{id}").and_then(|()| it.sync_all()));
+    }
+    Ok(())
 }
 
 /// Overwrites and deletes the board's files.
@@ -171,7 +184,8 @@ mod tests {
              store/previous/large/00/a store/unknown board.txt photos/owner",
         );
         assert!(finish(&directory, &mut drop).is_err() && is_data_directory(data));
-        begin(data).unwrap();
+        begin(data, Some(Id::ZERO)).unwrap();
+        assert_eq!(pending_board(data), Some(Id::ZERO));
         assert_eq!(finish(&directory, &mut drop).unwrap(), Outcome::Complete);
         assert_eq!(names(data), ["board.txt", "lock", "photos"]);
         assert_eq!(names(&data.join("photos")), ["owner"]);
@@ -184,12 +198,12 @@ mod tests {
         let (data, disk) = (temp.path().join("data"), temp.path().join("disk"));
         let directory = DataDir::lock(&data).unwrap();
         std::os::unix::fs::symlink(&disk, data.join(STORE)).unwrap();
-        assert!(begin(&data).is_err() && !is_pending(&data));
+        assert!(begin(&data, None).is_err() && !is_pending(&data));
         create(
             &disk,
             "db/0.jnl db.damaged.2/0.jnl kept/a previous.new/names letter.txt",
         );
-        begin(&data).unwrap();
+        begin(&data, None).unwrap();
         fs::rename(&disk, temp.path().join("unplugged")).unwrap();
         assert!(finish(&directory, &mut drop).is_err() && is_pending(&data));
         fs::rename(temp.path().join("unplugged"), &disk).unwrap();
@@ -204,7 +218,7 @@ mod tests {
         let directory = DataDir::lock(&data).unwrap();
         create(&data, "keyring owner");
         fs::hard_link(data.join("keyring"), snapshot).unwrap();
-        begin(&data).unwrap();
+        begin(&data, None).unwrap();
         // This makes the first run fail after it has deleted the link.
         let mut interrupt = |_| drop(fs::remove_file(data.join("owner")));
         assert!(finish(&directory, &mut interrupt).is_err());

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use nix::libc::O_NONBLOCK;
 
+use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::problem::StartupProblem;
 use roundel_base::time::WallTime;
@@ -83,8 +84,8 @@ impl Machine for System {
         self.write_line(script, &line)
     }
 
-    fn erase_board(&self) -> io::Result<()> {
-        self.write_line("medium", "erase-board\n")
+    fn erase_board(&self, board: Id) -> io::Result<()> {
+        self.write_line("medium", &format!("erase-board {board}\n"))
     }
 }
 

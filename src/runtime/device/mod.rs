@@ -62,10 +62,10 @@ struct Shared {
 #[derive(Debug, thiserror::Error)]
 enum DeviceError {
     /// Nothing was sent that changes the device, so it may be tried at another address.
-    #[error("{0}; check that the device is on and that its address in set_device is correct")]
+    #[error("{0}; check that the device is on and that its address is correct")]
     Unreachable(String),
     /// The request was sent and may have taken effect, so it must not be retried.
-    #[error("{0}; check that the device is on and that its address in set_device is correct")]
+    #[error("{0}; check that the device is on and that its address is correct")]
     Unanswered(String),
     /// The device is reachable, but its certificate or its response is unacceptable.
     #[error("{0}")]

@@ -1,8 +1,8 @@
 //! The ring's former boards, and which of them are erased.
 //!
-//! A board that is being erased has no identity, and answers every request with its progress. So
-//! the ring asks the address of a board that has left, and stores the last answer. A board counts
-//! as erased only if it has said so.
+//! A board that is being erased answers every request with its former id and its progress. So the
+//! ring asks the last address of a board that has left, and stores the last answer. A board counts
+//! as erased only if it has said so under its own id, since another may have its address by now.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -22,7 +22,7 @@ use roundel_base::time::Time;
 use roundel_wire::device::request::Request;
 use roundel_wire::device::url::Url;
 
-use super::{PROGRESS_FIELD, Progress};
+use super::{BOARD_FIELD, PROGRESS_FIELD, Progress};
 use crate::method::{Outcome, shape::json, unexpected_reply};
 use crate::program::device::Post;
 use crate::rpc::join_all;
@@ -69,17 +69,13 @@ impl<'a> Former<'a> {
         Former { service, state }
     }
 
-    /// Answers `get_former_nodes`. A board may be erased long after it has left, so this also asks
-    /// those that had an address of their own.
+    /// Answers `get_former_nodes`. A board may be erased long after it has left, so this also
+    /// begins to ask them.
     pub(crate) async fn describe(self) -> Outcome {
-        let (mut boards, overview) = (self.list().await?, self.service.overview().await?);
+        let mut boards = self.list().await?;
         boards.sort_by_key(|it| !it.has_left);
-        let endpoints = boards.iter().map(|it| it.endpoint);
-        let endpoints = endpoints.chain(overview.members.iter().map(|it| it.endpoint));
-        let unerased = boards.iter().filter(|board| {
-            let is_unique = endpoints.clone().filter(|it| *it == board.endpoint).count() == 1;
-            is_unique && !self.progress_of(&board.id).is_some_and(Progress::has_ended)
-        });
+        let is_erased = |id| self.progress_of(id).is_some_and(Progress::has_ended);
+        let unerased = boards.iter().filter(|it| !is_erased(&it.id));
         unerased
             .take(LISTED_WATCH_MAX)
             .for_each(|it| self.watch(it.id));
@@ -141,7 +137,7 @@ impl<'a> Former<'a> {
     }
 
     async fn follow(&self, id: Id, endpoint: SocketAddr) {
-        let Some(progress) = self.probe(endpoint).await else {
+        let Some(progress) = self.probe(id, endpoint).await else {
             return;
         };
         match progress.has_ended() {
@@ -153,7 +149,7 @@ impl<'a> Former<'a> {
         }
     }
 
-    async fn probe(&self, endpoint: SocketAddr) -> Option<Progress> {
+    async fn probe(&self, id: Id, endpoint: SocketAddr) -> Option<Progress> {
         let post = Post {
             url: Url::parse(&format!("http://{endpoint}/")).ok()?,
             request: Request::new("GET", "/".into(), Vec::new(), Vec::new()).ok()?,
@@ -161,7 +157,9 @@ impl<'a> Former<'a> {
             time_max: PROBE_TIME_MAX,
         };
         let response = self.service.env().devices.post(post).await.ok()?;
-        Progress::from_word(response.headers.get(&PROGRESS_FIELD.to_lowercase())?)
+        let field = |name: &str| response.headers.get(&name.to_lowercase());
+        Progress::from_word(field(PROGRESS_FIELD)?)
+            .filter(|_| field(BOARD_FIELD) == Some(&id.to_string()))
     }
 
     async fn save(&self) {

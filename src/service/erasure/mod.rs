@@ -34,6 +34,8 @@ const STOP_DELAY: Duration = Duration::from_secs(1);
 const ROOT_POLLS: (u32, Duration) = (40, Duration::from_secs(15));
 const NOT_HANDED_OVER: &str = "It has records that it has set aside or has yet to take over. No \
     other board gets them. `roundel check` says more.";
+const HAS_LEFT: &str = "It has left its ring, and has handed its data to the other boards. It \
+    knows nothing of them since, so check first that they still have your files.";
 const ONE_BOARD_LEFT: &str = "Afterwards only one board has your files, and they are lost if its \
     disk fails. To avoid that, add another board first.";
 const OVERWRITES_FILES: &str = "Its files, keys, password, cluster key and identity are \
@@ -49,6 +51,8 @@ const LIMITS: &str = "SD cards, SSDs and snapshots can hide old blocks from over
 
 /// The header field with the [`Progress`], in each response of a board that is being erased.
 pub const PROGRESS_FIELD: &str = "Roundel-Erasure";
+/// The header field with the id that this board had, unless it was erased while it was stopped.
+pub const BOARD_FIELD: &str = "Roundel-Board";
 
 /// The state of a board that has stopped in order to overwrite its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,7 +143,7 @@ impl Plan {
             "It first hands its data to the other boards and leaves the ring, which can take hours."
                 .to_owned()
         } else if is_stopped && overview.health.risk.is_none() && !is_diskless {
-            "It has left its ring, and has handed its data to the other boards.".to_owned()
+            HAS_LEFT.to_owned()
         } else {
             plan.discards = true;
             let bytes = overview.health.disk_bytes;
@@ -347,7 +351,7 @@ impl<'a> Erasure<'a> {
 
     /// Passes the erasure to root, which stops this process. Returns the reason if it does not.
     async fn delegate(&self, machine: &dyn Machine) -> String {
-        if machine.erase_board().is_ok() {
+        if machine.erase_board(self.service.env().id).is_ok() {
             for _ in 0..ROOT_POLLS.0 {
                 self.service.sleep(ROOT_POLLS.1).await;
                 let task = machine.report().storage.task;

@@ -15,6 +15,7 @@ pub use storage::Storage;
 pub(crate) use storage::TaskState;
 
 use crate::Environment;
+use roundel_base::id::Id;
 use roundel_base::problem::StartupProblem;
 
 /// The interface to root's scripts. No method waits for a disk or for a script.
@@ -45,7 +46,7 @@ pub trait Machine: Send + Sync {
     ///
     /// # Errors
     /// As for [`Machine::send`].
-    fn erase_board(&self) -> io::Result<()> {
+    fn erase_board(&self, _board: Id) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }

@@ -380,6 +380,7 @@ has_marks() {
 # assert_erased BOARD DISK: waits for the end of the erasure, and checks what a buyer would get.
 assert_erased() {
     eventually shows "$1" 'Roundel-Erasure: done'
+    shows "$1" 'Roundel-Board: [0-9a-f]{64}'
     take_out "$1" "$2"
     [ "$(cd "$1" && find data boot -type f ! -name 'clock*')" = boot/roundel.toml ]
     [ "$(debugfs -R 'ls -p' "$2?offset=1048576" | cut -d/ -f6 | xargs)" = '. .. lost+found letter' ]

@@ -2,20 +2,22 @@
 #
 # Writing $erasing commits that. It lists the UUIDs of the file systems to erase, so a disk that is plugged
 # in later is left alone. While it exists no board starts, and `medium` continues after a power cut.
-# $erasing.card and $erasing.UUID mark the file systems that are overwritten.
+# $erasing.card and $erasing.UUID mark the file systems that are overwritten. $erasing.board has the board's
+# id, by which its former ring recognises the reports.
 # shellcheck shell=dash disable=SC2154,SC2034
 
 erasing=/data/erasing
 # Keeps a board from starting until the next boot, or the new one could get all the data again.
 halted=/run/erased
 
-# The daemon has the administrator's confirmation, and has handed its data over or named what is lost.
+# erase_board ID: the daemon has the administrator's confirmation, and has handed its data over or named what is lost.
 erase_board() {
     has_data_partition || return 1
     why="a disk may have the store of another board; unplug it, or delete that store"
     ! cut -d ' ' -f 5 "$disks"/*/stores | grep -qxE 'other|damaged' || return 1
     why="the $boot_medium cannot be written; replace it"
     rm -f $erasing.* || return 1
+    { printf %s "$1" >$erasing.board && sync $erasing.board; } || true
     cut -d ' ' -f 2 "$disks"/*/ours >$erasing.new
     sync $erasing.new && mv $erasing.new $erasing || return 1
     sync /data
@@ -116,6 +118,7 @@ and flash the $boot_medium again"
 finish_erasing() {
     local attempts=0 reported=''
     : >$halted
+    [ ! -e $erasing.board ] || { cat $erasing.board >/run/roundel/erasure.board && chmod 644 /run/roundel/erasure.board; }
     # From now on `supervise` starts only a daemon that shows the progress.
     pause_daemon 10
     [ ! -e $erasing ] || detach

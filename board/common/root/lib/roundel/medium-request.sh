@@ -134,7 +134,7 @@ delete() {
 # dispatch VERB ID
 dispatch() {
     local entry disk device name kind
-    [ "$1" != erase-board ] || { erase_board; return; }
+    [ "$1" != erase-board ] || { erase_board "$2"; return; }
     why="that disk or store is no longer attached, so nothing was changed; choose again"
     for entry in "$disks"/*; do
         if [ "$1 $2" = "erase $boot_id-${entry##*/}" ]; then
