@@ -46,8 +46,8 @@ pub enum Refused {
     Unclaimed,
     /// The password is wrong.
     #[error(
-        "the password is wrong; try again, or set a new one with the code that `sudo roundel key \
-         owner-code` prints on the board (on a flashed SD card, it is also in owner-code.txt)"
+        "the password is wrong; try again, or choose Password forgotten on the web page to set a \
+         new one"
     )]
     WrongPassword,
     /// The code for setting a password is wrong or has expired.

@@ -145,6 +145,18 @@ fn view_a_picture(browser: &Browser) {
     assert!(browser.text("#opened-crumbs").contains("Pictures"));
 }
 
+/// The owner who misses files must not land in the run that has lost them.
+fn open_the_good_run_of_a_day(browser: &Browser, root: &Path, password: &str) {
+    run(root, "rm -r ~/own/Pictures; $backup/run now | grep SHRUNK");
+    browser.go("backups");
+    browser.wait_for_text("#computer-rows", "get them back before you repair");
+    browser.click("#computer-rows .days button:last-of-type");
+    browser.fill("#field-password", password);
+    browser.save_form();
+    browser.wait_for_text("#opened-day", "may lack files");
+    browser.wait_for_text("#opened-rows", "Pictures");
+}
+
 #[test]
 fn owner_finds_a_deleted_file_on_a_phone_and_downloads_each_version() {
     exclusive(|| {
@@ -178,6 +190,7 @@ fn owner_finds_a_deleted_file_on_a_phone_and_downloads_each_version() {
         browser.wait_for_text("#file-backup", "This is a backup");
         assert_eq!(browser.text("#file-rows").trim(), "");
         inspect(&browser, "bucket");
+        open_the_good_run_of_a_day(&browser, root, &password);
         assert_eq!(browser.run("return window.hit"), Value::Null);
         browser.assert_console_clean();
     });

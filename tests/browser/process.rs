@@ -255,6 +255,14 @@ impl Board {
         self.daemon.take().expect("it runs").kill();
     }
 
+    /// Starts a new board with an empty disk at the same address.
+    pub fn replace(&mut self, name: &str) {
+        self.kill();
+        self.name = name.to_owned();
+        self.directory.set_extension(name);
+        self.start();
+    }
+
     pub fn signal(&self, signal: Signal) {
         self.daemon.as_ref().expect("it runs").signal(signal);
     }

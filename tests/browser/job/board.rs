@@ -53,6 +53,7 @@ fn retired_board_is_erased_and_the_list_says_which_still_has_files() {
         browser.open(link.as_str().unwrap());
         log_in(browser, PASSWORD);
         press(browser, "Erase shed");
+        assert!(!browser.text("#machines").contains("attic"));
         confirm_erasure(browser, "shed");
         browser.wait_for_text("#notice[open]", "Show the progress");
         browser.open(&format!("{PAGE}?enter#/boards"));
@@ -87,6 +88,32 @@ fn refused_board_is_accepted_and_a_dead_board_leads_to_it() {
         browser.go("overview");
         browser.click("#banner button");
         browser.wait_for_text("footer", "on cellar");
+    });
+}
+
+#[test]
+fn erasure_of_a_new_board_at_its_address_does_not_clear_a_removed_one() {
+    as_owner(&["attic", "cellar"], |browser, boards| {
+        browser.go("boards");
+        boards.with(|ring| ring.board(1).kill());
+        press(browser, "Remove cellar");
+        answer(browser, "powered off", "#sure-go");
+        wait_for_row(browser, "cellar", "may still have your files");
+        boards.with(|ring| ring.board(1).start());
+        press(browser, "Refuse cellar");
+        answer(browser, "not admitted", "#sure-go");
+        wait_for_row(browser, "cellar", "refused");
+        wait_for_row(browser, "cellar", "It was in your ring");
+
+        boards.with(|ring| ring.board(1).replace("shed"));
+        press(browser, "Accept shed");
+        answer(browser, "same rights", "#sure-go");
+        press(browser, "Erase shed");
+        confirm_erasure(browser, "shed");
+        browser.wait_for_text("#notice[open]", "shed is erased");
+        browser.click("#notice-close");
+        wait_for_row(browser, "shed", "has reported that it is erased");
+        wait_for_row(browser, "cellar", "may still have your files");
     });
 }
 

@@ -1,4 +1,4 @@
-//! The times of a strong key, and the last page of keys.
+//! The times of a strong key, and the pages of keys.
 
 use roundel_test_support::browser::Browser;
 use serde_json::json;
@@ -42,6 +42,15 @@ fn strong_key_counts_down_through_an_edit_and_an_emptied_page_gives_way() {
             let range = format!("items {} to", page * page_keys + 1);
             browser.wait_for_text("#bucket-range", &range);
         }
+        press(browser, "Edit strong/visitor");
+        browser.wait_for_text("#editor[open]", "Edit item");
+        for page in [2, 1] {
+            browser.run("history.back()");
+            browser.wait("no editor", "!document.querySelector('dialog[open]')");
+            let range = format!("items {} to", page * page_keys + 1);
+            browser.wait_for_text("#bucket-range", &range);
+        }
+        browser.click("#items-on");
         press(browser, "Remove strong/visitor");
         browser.click("#confirm-remove");
         let range = format!("items {} to {}", page_keys + 1, 2 * page_keys);

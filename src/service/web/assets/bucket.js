@@ -41,6 +41,7 @@ export function start() {
   find('browse').addEventListener('submit', (event) => {
     event.preventDefault();
     router.setSearch(box.value);
+    history.replaceState(null, '');
     restart();
     load();
   });
@@ -58,6 +59,12 @@ export function start() {
     load(key);
   };
   editor.start(done, written);
+  // The router has read the route by the next task.
+  addEventListener('popstate', () => setTimeout(() => {
+    if (!router.isShown('data')) return;
+    restart();
+    load();
+  }));
   refresh();
 }
 
@@ -68,17 +75,17 @@ async function refresh() {
   setTimeout(refresh, Math.max(REFRESH_MS, 4 * (performance.now() - start)));
 }
 
-/** Returns to the first page of the search in the route. */
+/** Goes to the search in the route, and to the page of this step in the history. */
 function restart() {
   wanted = router.search();
   box.value = wanted;
-  starts = [null];
-  before = [0];
+  [starts, before] = structuredClone(history.state?.keyPages) ?? [[null], [0]];
   chosen.clear();
 }
 
 function turn(to) {
   to();
+  history.pushState({ keyPages: [starts, before] }, '');
   chosen.clear();
   load();
 }
@@ -235,7 +242,8 @@ function paint(degraded) {
     degraded && 'a board is offline, so some may be missing'].filter(Boolean).join('; '));
   const empty = find('items-empty');
   empty.hidden = shown.length > 0;
-  if (degraded) say(empty, 'The boards that are online have no items. An offline board may have some.');
+  if (degraded) say(empty, 'Nothing is found, but a board is offline. It may have such keys, and strong keys cannot be read while most boards are off.');
+  else if (owner.isRestricted() && wanted === '') say(empty, 'No keys are published. Log in to see the others.');
   else say(empty, wanted === '' ? `Nothing is stored yet. ${owner.writes() ? 'Choose New item, or let a sensor write through a webhook under Access.' : 'Log in to add the first key.'}`
     : `No key has ${keyText(wanted, 60)} in it.`);
   find('items-back').disabled = starts.length === 1;

@@ -4,7 +4,7 @@ import { Failure, call } from './wire.js';
 import { ago, duration, make, many } from './word.js';
 import { button, byId, copyable, details, explained, render, report as tell } from './dom.js';
 import { ask, reveal } from './dialog.js';
-import { lastDays, strip } from './calendar.js';
+import { bestOn, lastDays, strip } from './calendar.js';
 import { menu } from './menu.js';
 import { pagesOf, routeOf } from './object.js';
 import { commandOf } from './restic.js';
@@ -147,13 +147,13 @@ async function loadDays(backup) {
   calendars.set(bucket, calendar);
   try {
     const days = [];
-    for await (const page of pagesOf({ bucket, key: 'snapshots/' }, new AbortController().signal)) {
+    for await (const page of pagesOf({ bucket, key: 'snapshots/' }, new AbortController().signal, true)) {
       days.push(...page.map((it) => ({ day: it.key.slice('snapshots/'.length), time_ms: it.early_ms ?? it.modified_ms ?? it.time_ms })));
     }
     calendar.days = days.filter((it) => /^[\da-f]{64}$/.test(it.day));
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    calendar.days = null;
+    calendar.stamp = '';
   }
   showDays(bucket);
 }
@@ -162,8 +162,12 @@ async function loadDays(backup) {
 function showDays(bucket) {
   const [known, place] = [calendars.get(bucket)?.days, cards.get(bucket)?.querySelector('.calendar')];
   const days = known?.length ? lastDays(known) : null;
-  /** @param {string} id */
-  const open = (id) => attempt('Open', () => unlock.open(bucket, () => router.go(snapshot.routeOf(bucket, id))));
+  /** @type {(id: string, date: Date) => unknown} */
+  const open = (id, date) => attempt('Open', () => unlock.open(bucket, async () => {
+    // Only the open backup tells when each run began, and which were good.
+    const [all] = await snapshot.list(snapshot.urlOf('days', bucket)).catch(() => [[]]);
+    router.go(snapshot.routeOf(bucket, bestOn(all, date) ?? id));
+  }));
   if (place) render(place, days, () => [days && strip(days, bucket, open)]);
 }
 
@@ -173,13 +177,14 @@ function cardOf(backup) {
   const [[steps, main], facts] = [stepsOf(backup), factsOf(backup)];
   const notes = [NOTES[state], backup.needs_sheet && `${backup.sheet_outdated ? 'Its off-site copies have changed' : 'Its password may be only on that computer'}. Print the recovery sheet, and confirm that you have it.`,
     exposedSheetKeys(backup).length > 0 && 'The key on its recovery sheet is older than a revocation. Print a new sheet, and confirm it. That revokes the old key.',
+    backup.fault?.state === 'shrunk' && 'If you did not delete those files, choose Open in the menu, and get them back before you repair.',
     hasOldJob(backup) && 'Its job is from an earlier release, and lacks some checks. Renew it on that computer.'];
   const card = cards.get(bucket) ?? make('li', { class: 'card' }, make('div', { class: 'head' }), make('div', { class: 'about' }), make('div', { class: 'calendar' }),
     make('div', { class: 'choices' }), details(make('dl', { class: 'facts' })));
   cards.set(bucket, card);
   card.dataset.tone = inventory.toneOf(backup);
   const [head, about, , choices, more] = card.children;
-  const summary = backup.good_ms ? `Last backup ${inventory.lastOf(backup)} · ${inventory.sizeOf(backup)}` : '';
+  const summary = backup.good_ms ? `Last ${backup.job ? 'good ' : ''}backup ${inventory.lastOf(backup)} · ${inventory.sizeOf(backup)}` : '';
   // What a backup lacks is no detail.
   const lacks = backup.job && facts['Left out'] !== NOTHING_LEFT_OUT && facts['Left out'] ? `Left out: ${facts['Left out']}.` : '';
   render(head, [inventory.titleOf(backup), backup.label, state], () => [make('h3', {}, inventory.titleOf(backup)), inventory.stateOf(backup)]);

@@ -145,6 +145,16 @@ export function reveal(title, parts) {
   dialogOf('notice').showModal();
 }
 
+// Back closes a dialog as Escape does, and stays in the view. The viewer has a step of its own in the history.
+const { navigation } = /** @type {any} */ (window);
+navigation?.addEventListener('navigate', (/** @type {any} */ event) => {
+  const open = 'dialog[open]:not(#viewer)';
+  const dialog = /** @type {any} */ (document.activeElement?.closest(open) ?? document.querySelector(open));
+  if (event.navigationType !== 'traverse' || !dialog) return;
+  event.preventDefault();
+  dialog.requestClose();
+});
+
 /** @type {() => boolean} */
 let isFormChanged = () => false;
 protect('form', () => isFormChanged());
@@ -174,10 +184,26 @@ export function edit({ title, texts = [], fields, submit, word = 'Save', remove 
   };
   open('form', title, word, () => {
     const empty = fields.find((it, at) => !rows[at].hidden && !it.isOptional && values()[it.name] === '');
-    if (!empty) return submit(values());
+    const short = fields.find((it, at) => !rows[at].hidden && it.spelling === 'bucket' && /^..?$/.test(String(values()[it.name])));
+    if (short) throw new Failure(`“${short.label}” needs at least three letters or digits.`);
+    if (!empty) return Promise.resolve(submit(values())).catch((error) => { throw relabelled(error, fields); });
     byId(`field-${empty.name}`).focus();
     throw new Failure(`Fill in “${empty.label}” first.`);
   });
+}
+
+/**
+ * A board names a parameter, where the user has seen the label of its field.
+ * @param {unknown} error
+ * @param {Field[]} fields
+ */
+function relabelled(error, fields) {
+  if (!(error instanceof Failure)) return error;
+  error.message = error.message.replace(/[Pp]arameter '(\w+)'/g, (whole, name) => {
+    const field = fields.find((it) => it.name === name);
+    return field ? `“${field.label}”` : whole;
+  });
+  return error;
 }
 
 /**

@@ -15,6 +15,7 @@ const ttl = find('editor-ttl');
 const forms = [...document.querySelectorAll('#editor-form input[name="form"]')];
 const utf8 = new TextEncoder();
 const LEASE_ENDED = -32004;
+const TTL_S_MAX = 2592000;
 let form = 'json';
 let changed = () => {};
 let removing = [];
@@ -212,8 +213,8 @@ async function isReplaceable() {
   const found = kind ? `${kind} ${item.key}` : item.version;
   if (found === base) return true;
   complain(kind ? `This key holds a ${kind}. Choose Replace to turn it into a plain value that no longer merges, or Cancel to keep it.`
-    : `${base === '' ? 'There is an item under this key already' : 'The item was changed while you edited it'}, `
-    + `written ${written(item.version, item.key)}. Choose Replace to overwrite it, or Cancel to keep it.`);
+    : `${base === '' ? 'There is an item under this key already' : 'The item was changed while you edited it'}${item.key.startsWith('strong/') ? '' : `, written ${written(item.version, item.key)}`}. `
+    + `Choose Replace to overwrite it, or Cancel to keep it.`);
   base = found;
   say(find('editor-save'), 'Replace');
   return false;
@@ -230,6 +231,7 @@ async function save(event) {
     content = member();
     if (!ttl.parentElement.hidden && ttl.value.trim()) {
       if (!/^[1-9]\d*$/.test(ttl.value.trim())) return complain('The expiry is a whole number of seconds, or empty for never.', ttl);
+      if (!keepsLease && Number(ttl.value) > TTL_S_MAX) return complain(`The expiry is at most ${TTL_S_MAX} seconds, which is 30 days.`, ttl);
       content += keepsLease ? `,"lease":${lease.id}` : `,"ttl_s":${ttl.value.trim()}`;
     }
   } catch (error) {

@@ -42,7 +42,7 @@ export const explainedFault = (what, reason) => explained(failureOf({ message: `
  */
 export function eraseFormer({ id: hash, name, addr, port }) {
   const title = called({ hash, name });
-  reveal(`Erase ${title}`, [`It is no longer in the ring, so you erase it on its own page. Switch it on, log in there, and choose Erase in the menu of ${title}. This list then shows the progress.`,
+  reveal(`Erase ${title}`, [`It is no longer in the ring, so you erase it on its own page. Switch it on, log in there with the password that the ring had when it left, and choose Erase in the menu of ${title}. This list then shows the progress.`,
     addr && port ? make('p', {}, make('a', { href: `${pageOf({ addr, port }, 'https:')}?enter#/boards`, target: '_blank' }, `Open the page of ${title}`)) : 'Your router lists its address.',
     'If it no longer starts, keep or destroy its disk and its SD card.']);
 }

@@ -116,14 +116,15 @@ export async function resolve(bucket, paths) {
  * Yields, a page at a time, the files whose keys begin with the key of `place`.
  * @param {Place} place
  * @param {AbortSignal} signal Ends the listing early.
+ * @param {boolean} [degraded] Whether the answer of the only board that is left suffices.
  * @returns {AsyncGenerator<Entry[]>}
  */
-export async function* pagesOf({ bucket, key }, signal) {
+export async function* pagesOf({ bucket, key }, signal, degraded) {
   /** @type {string | undefined} */
   let after;
   do {
     /** @type {Listing} */
-    const page = await call('list_objects', { bucket, prefix: key, delimiter: '', after, limit: LIST_ENTRIES_MAX });
+    const page = await call('list_objects', { bucket, prefix: key, delimiter: '', after, limit: LIST_ENTRIES_MAX, degraded });
     yield page.objects;
     after = page.next ?? undefined;
   } while (after !== undefined && !signal.aborted);

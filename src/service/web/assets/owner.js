@@ -143,8 +143,9 @@ function reload(search) {
 /** Unfinished work is hidden instead of cleared, and goes on after the login. */
 function end() {
   document.body.classList.add('ended');
-  if (document.querySelector(WORK)) open(session.claimed ? 'ended' : claiming());
-  else reload('?ended');
+  if (!document.querySelector(WORK)) return reload('?ended');
+  open(session.claimed ? 'ended' : claiming());
+  return find('door-note').append(' Your unfinished work is back after the login. Cancel discards it.');
 }
 
 function take(next) {

@@ -47,9 +47,8 @@ const rename = (board) => edit({
  */
 function memberRow(board, members, self) {
   const [isSelf, isMember] = [board.hash === self, members.includes(board)];
-  const isInRing = members.some((it) => it.hash === self);
   /** @type {(Action | false)[]} */
-  const actions = !isInRing && !isSelf ? [] : [isMember && ['Label…', () => rename(board)], ...board.alive ? machine.actionsOf(board) : [],
+  const actions = [isMember && ['Label…', () => rename(board)], ...board.alive ? machine.actionsOf(board) : [],
     board.alive && isMember && members.length > 1 && board.standing !== 'leaving' && ['Retire…', () => confirmRetirement(board, self)],
     board.alive && ['Erase…', () => confirmErasure(isSelf ? undefined : board.hash)],
     !board.alive && ['Remove…', () => key.forget(board)], !board.alive && ['Lost or stolen…', () => revocation.revoke(board)]];
@@ -61,17 +60,20 @@ function memberRow(board, members, self) {
 }
 
 /**
+ * A former member that asks to join keeps its warning and its menu, because it has the files and the ring's secret.
  * @param {import('./key.js').Request} request
  * @param {boolean} isRefused
+ * @param {Row} [before] Its row as a former board.
  * @returns {Row}
  */
-function requestRow(request, isRefused) {
+function requestRow(request, isRefused, before) {
   /** @type {Action[]} */
   const actions = [['Accept…', () => key.admit(request)], ['Refuse…', () => key.refuse(request)]];
+  const note = before ? 'It was in your ring, so it may still have your files, and can reach the ring’s. If it is not in your hands, choose Lost or stolen.' : '';
   return {
-    board: { hash: request.id, name: request.name, alive: false }, actions: actions.slice(0, isRefused ? 1 : 2),
-    standing: isRefused ? { word: 'refused', shape: 'square', tone: 'quiet' } : { word: 'asks to join', shape: 'triangle', tone: 'warn' },
-    note: `${request.addr} · id ${short(request.id)}${isRefused ? ' · It has no access to your ring.' : ''}`,
+    board: { hash: request.id, name: request.name, alive: false }, actions: [...actions.slice(0, isRefused ? 1 : 2), ...before?.actions ?? []],
+    standing: isRefused ? { word: 'refused', shape: 'square', tone: note ? 'warn' : 'quiet' } : { word: 'asks to join', shape: 'triangle', tone: 'warn' },
+    note: [request.addr, `id ${short(request.id)}`, note].filter(Boolean).join(' · '),
   };
 }
 
@@ -106,8 +108,13 @@ export function show(shown, members, self, statsOf) {
   /** @type {(rows: Row[]) => Row[]} */
   const sorted = (rows) => rows.sort((a, b) => called(a.board).localeCompare(called(b.board)));
   const [waiting, refused] = key.requests();
-  const groups = [[...waiting.map((it) => requestRow(it, false))], physical(shown).map((it) => memberRow(it, members, self)),
-    refused.map((it) => requestRow(it, true)), former.filter((it) => !members.some(({ hash }) => hash === it.id)).map((it) => formerRow(it, members))];
+  // A board that is in no ring knows only what the others were when it left.
+  const isInRing = members.some((it) => it.hash === self);
+  const present = physical(shown).filter((it) => isInRing || it.hash === self).map((it) => memberRow(it, members, self));
+  const past = former.filter((it) => isInRing && !members.some(({ hash }) => hash === it.id)).map((it) => formerRow(it, members));
+  /** @type {(requests: typeof waiting, isRefused: boolean) => Row[]} */
+  const asking = (requests, isRefused) => requests.map((it) => requestRow(it, isRefused, past.find((row) => row.board.hash === it.id)));
+  const groups = [asking(waiting, false), present, asking(refused, true), past];
   // A removed board that asks to join again is listed once.
   const rows = groups.flatMap(sorted).filter((row, at, all) => all.findIndex((it) => it.board.hash === row.board.hash) === at);
   const items = rows.map((row) => fill(row, members.length <= 1, row.board.alive ? statsOf(row.board.hash) : undefined));

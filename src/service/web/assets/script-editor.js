@@ -68,12 +68,14 @@ export function start(saved, remove) {
     attempt(save);
   };
   byId('script-try').onclick = () => attempt(tryOut);
-  byId('script-cancel').onclick = () => dialog.close();
+  byId('script-cancel').onclick = close;
   byId('script-remove').onclick = () => remove(draft.name, draft.kind);
-  dialog.onclose = () => dialog.open || remember('draft', null, 'sessionStorage');
 }
 
-export const close = () => dialog.close();
+export function close() {
+  remember('draft', null, 'sessionStorage');
+  dialog.close();
+}
 
 function noteChange() {
   Object.assign(draft, { name: name.value, code: code.value });
@@ -187,6 +189,6 @@ async function save() {
       : `${name.value} was removed while you edited it. Choose Save again to bring it back.`);
   }
   const answer = await call(`set_${kind}`, definition);
-  dialog.close();
+  close();
   await onSaved(definition.name, answer);
 }

@@ -26,7 +26,7 @@ const WHEN = {
     if (!it.loop) return `once, ${days ? `on ${days} ` : ''}${at}`;
     return it.at ? `every ${days ?? 'day'} ${at}` : `every ${duration(it.duration)}`;
   },
-  trigger: (it) => (it.event ? eventText(it.event) : `when ${it.prefix}… changes`),
+  trigger: (it) => (it.event ? eventText(it.event) : `when ${it.bucket ? `the file ${it.bucket}/` : ''}${it.prefix ?? ''}… changes`),
   route: (it) => `after ${it.src}`,
   alias: (it) => `as ${it.method}`,
   device: (it) => it.url ?? it.usn,
@@ -206,7 +206,7 @@ async function remove(gone, kind) {
   const warning = dependents ? dependents.length > 0 && `These use it, and fail without it: ${dependents.join(', ')}.` : 'The board cannot say now what uses it.';
   ask(`Remove ${gone}?`, [...warning ? [make('p', { class: 'notice' }, warning)] : [], 'It is removed from every board. This cannot be undone.'], 'Remove', async () => {
     await call(`remove_${kind}`, { name: gone });
-    editor.close();
+    if (!rule.FORMS[kind]) editor.close();
     say(find('script-done'), `${gone} is removed.`);
     await load();
   });

@@ -59,7 +59,7 @@ export function failureOf(error) {
   return failure;
 }
 
-const COMMAND = /`roundel\b|\s--[a-z]{2}/;
+const COMMAND = /`((sudo )?roundel|timedatectl)\b|\s--[a-z]{2}/;
 /** The place on the page that does the work of a command. The first match counts. */
 const PLACES = [
   [/nodes --forget/, 'To remove a board that is lost, choose Remove in its menu under Boards.'],
@@ -68,6 +68,8 @@ const PLACES = [
   [/`roundel (history|undo|rm|ls)/, 'Open that folder under Files, and choose Trash.'],
   [/`roundel key (token|s3|hook)/, 'Access has the tokens and keys.'],
   [/`roundel script/, 'Automations shows the scripts and their runs.'],
+  [/owner-code/, 'The manual says where to find the code.'],
+  [/timedatectl/, 'Your computer shows the name in its settings for date and time.'],
   [/./, 'If this goes on, the Overview says what to do.'],
 ];
 
