@@ -24,6 +24,9 @@ const DECISION_POLLS: (u32, Duration) = (100, Duration::from_millis(200));
 /// seconds for the members that stay offline.
 const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 
+/// A scan that takes this long has waited in vain for a board that counts as online.
+const SILENCE_MIN: Duration = Duration::from_secs(1);
+
 /// What a reader accepts from this board alone when too few others answer.
 #[derive(Clone, Debug, Default)]
 pub enum Fallback {
@@ -76,8 +79,15 @@ impl ServiceRing {
             }
             _ => None,
         };
-        let deadline = self.0.now().time + CATCH_UP_TIME;
+        let began = self.0.now().time;
+        let deadline = began + CATCH_UP_TIME;
         let mut result = self.0.board.call(call.clone()).await;
+        // A scan times out shortly before its board is found offline, when no fallback applies yet.
+        if matches!(result, Ok(Reply::Page { degraded: true, .. }))
+            && self.0.now().time.since(began) >= SILENCE_MIN
+        {
+            result = Box::pin(self.0.board.call(call.clone())).await;
+        }
         // Every upload reads the settings of its bucket, and the file that it replaces.
         while may_be_catching_up(&result)
             && self.0.now().time < deadline

@@ -1,8 +1,9 @@
 //! The list of backups, and the problems of those that cannot run.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
-use roundel::base::call::Call;
+use roundel::base::call::{Call, Reply};
 use serde_json::{Value, json};
 
 use super::table::upload;
@@ -281,6 +282,33 @@ pub(super) async fn empty() {
     for file in listed["objects"].as_array().unwrap() {
         insist(0, "remove_object", json!([PRIVATE, file["key"]])).await;
     }
+}
+
+#[test]
+fn backups_are_listed_although_the_other_board_stalls_for_a_moment() {
+    in_ring(2, async || {
+        set_up().await;
+        assert_state("good", &[]).await;
+        // The first scan waits in vain, and no board counts as offline yet.
+        let has_stalled = Rc::new(Cell::new(false));
+        world::with(|it| {
+            let has_stalled = has_stalled.clone();
+            it.on_call = Rc::new(move |board, call| {
+                let is_scan = matches!(call, Call::ScanItems(_) | Call::ScanRecords(_));
+                let stalls = is_scan && !has_stalled.replace(true);
+                Box::pin(async move {
+                    let mut reply = board.execute(call).await;
+                    if let (true, Ok(Reply::Page { degraded, .. })) = (stalls, &mut reply) {
+                        sleep(SECOND * 3 / 2).await;
+                        *degraded = true;
+                    }
+                    reply
+                })
+            });
+        });
+        let listed = rpc(0, "get_backups", &json!({})).await;
+        assert!(has_stalled.get() && listed.is_some());
+    });
 }
 
 #[test]
