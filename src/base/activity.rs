@@ -75,6 +75,8 @@ pub struct ExcludedBoard {
     pub name: Option<Name>,
     /// Its last address in the ring.
     pub endpoint: Option<SocketAddr>,
+    /// The generation of its entry in the roster, which a rejoin raises.
+    pub generation: u32,
     /// It has handed its data over, and has left by itself.
     pub has_left: bool,
     /// The reason.

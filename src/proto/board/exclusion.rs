@@ -196,10 +196,12 @@ impl Board {
                 true => is_running.then_some(Exclusion::OtherKey)?,
             };
             let contact = self.cx.roster_contact(&id);
+            let entry = self.cx.roster.as_ref().and_then(|it| it.entry(&id));
             Some(ExcludedBoard {
                 id,
                 name: contact.map(|it| it.name.clone()),
                 endpoint: contact.map(|it| it.endpoint),
+                generation: entry.map_or(0, |it| it.generation),
                 has_left: self.cx.standing_of(&id) == Some(Standing::Left),
                 exclusion,
                 is_running,

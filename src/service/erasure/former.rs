@@ -3,6 +3,7 @@
 //! A board that is being erased answers every request with its former id and its progress. So the
 //! ring asks the last address of a board that has left, and stores the last answer. A board counts
 //! as erased only if it has said so under its own id, since another may have its address by now.
+//! The answer holds until that id rejoins, as a copy of the erased card does.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -14,7 +15,6 @@ use tokio::sync::Notify;
 
 use roundel_base::activity::{ExcludedBoard, Exclusion};
 use roundel_base::call::{Call, Event, Reply};
-use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::sync::lock;
@@ -39,9 +39,16 @@ const LISTED_WATCH_MAX: usize = 8;
 /// The boards whose progress is stored. The oldest is dropped first.
 const STORED_MAX: usize = 64;
 
+/// A board's id, and its generation in the roster.
+type Departure = (Id, u32);
+
+fn departure_of(board: &ExcludedBoard) -> Departure {
+    (board.id, board.generation)
+}
+
 /// The last progress of each board that has reported any, oldest first.
 #[derive(Default, Serialize, Deserialize)]
-struct Erasures(Vec<(Id, Progress)>);
+struct Erasures(Vec<(Departure, Progress)>);
 
 impl Setting for Erasures {
     const TABLE: Table = Table::ERASURES;
@@ -53,7 +60,7 @@ pub(crate) struct FormerState {
     /// The boards that are asked, each until a time.
     watched: Mutex<BTreeMap<Id, Time>>,
     /// The answers that are not stored. A ring without an owner stores no settings.
-    unsaved: Mutex<BTreeMap<Id, Progress>>,
+    unsaved: Mutex<BTreeMap<Departure, Progress>>,
     changed: Notify,
 }
 
@@ -74,8 +81,8 @@ impl<'a> Former<'a> {
     pub(crate) async fn describe(self) -> Outcome {
         let mut boards = self.list().await?;
         boards.sort_by_key(|it| !it.has_left);
-        let is_erased = |id| self.progress_of(id).is_some_and(Progress::has_ended);
-        let unerased = boards.iter().filter(|it| !is_erased(&it.id));
+        let is_erased = |board| self.progress_of(board).is_some_and(Progress::has_ended);
+        let unerased = boards.iter().filter(|it| !is_erased(it));
         unerased
             .take(LISTED_WATCH_MAX)
             .for_each(|it| self.watch(it.id));
@@ -86,7 +93,7 @@ impl<'a> Former<'a> {
             };
             let (addr, port) = board.endpoint.map(|it| (it.ip(), it.port())).unzip();
             json!({"id": board.id, "name": board.name, "state": state, "addr": addr, "port": port,
-                "has_left": board.has_left, "erasure": self.progress_of(&board.id)})
+                "has_left": board.has_left, "erasure": self.progress_of(board)})
         });
         json(&json!({"nodes": Vec::from_iter(rows)}))
     }
@@ -106,14 +113,15 @@ impl<'a> Former<'a> {
         Ok(boards)
     }
 
-    fn stored(&self) -> Vec<(Id, Progress)> {
+    fn stored(&self) -> Vec<(Departure, Progress)> {
         let program = self.service.env().program.borrow();
         Erasures::get(&program, "").unwrap_or_default().0
     }
 
-    fn progress_of(&self, id: &Id) -> Option<Progress> {
-        let unsaved = lock(&self.state.unsaved).get(id).copied();
-        unsaved.or_else(|| Some(self.stored().into_iter().find(|it| it.0 == *id)?.1))
+    fn progress_of(&self, board: &ExcludedBoard) -> Option<Progress> {
+        let key = departure_of(board);
+        let unsaved = lock(&self.state.unsaved).get(&key).copied();
+        unsaved.or_else(|| Some(self.stored().into_iter().find(|it| it.0 == key)?.1))
     }
 
     fn watch(&self, id: Id) {
@@ -128,38 +136,37 @@ impl<'a> Former<'a> {
         let mut due = Vec::new();
         lock(&self.state.watched).retain(|id, until| {
             let board = boards.iter().find(|it| it.id == *id && now < *until);
-            due.extend(board.and_then(|it| Some((it.id, it.endpoint?))));
+            due.extend(board);
             board.is_some()
         });
-        let probes = due.iter().map(|(id, endpoint)| self.follow(*id, *endpoint));
-        join_all(probes).await;
+        join_all(due.into_iter().map(|it| self.follow(it))).await;
         self.save().await;
     }
 
-    async fn follow(&self, id: Id, endpoint: SocketAddr) {
-        let Some(progress) = self.probe(id, endpoint).await else {
+    async fn follow(&self, board: &ExcludedBoard) {
+        let Some(progress) = self.probe(board).await else {
             return;
         };
         match progress.has_ended() {
-            true => drop(lock(&self.state.watched).remove(&id)),
-            false => self.watch(id),
+            true => drop(lock(&self.state.watched).remove(&board.id)),
+            false => self.watch(board.id),
         }
-        if self.progress_of(&id) != Some(progress) {
-            lock(&self.state.unsaved).insert(id, progress);
+        if self.progress_of(board) != Some(progress) {
+            lock(&self.state.unsaved).insert(departure_of(board), progress);
         }
     }
 
-    async fn probe(&self, id: Id, endpoint: SocketAddr) -> Option<Progress> {
+    async fn probe(&self, board: &ExcludedBoard) -> Option<Progress> {
         let post = Post {
-            url: Url::parse(&format!("http://{endpoint}/")).ok()?,
+            url: Url::parse(&format!("http://{}/", board.endpoint?)).ok()?,
             request: Request::new("GET", "/".into(), Vec::new(), Vec::new()).ok()?,
             certificate: None,
             time_max: PROBE_TIME_MAX,
         };
         let response = self.service.env().devices.post(post).await.ok()?;
         let field = |name: &str| response.headers.get(&name.to_lowercase());
-        Progress::from_word(field(PROGRESS_FIELD)?)
-            .filter(|_| field(BOARD_FIELD) == Some(&id.to_string()))
+        let is_own = *field(BOARD_FIELD)? == board.id.to_string();
+        Progress::from_word(field(PROGRESS_FIELD)?).filter(|_| is_own)
     }
 
     async fn save(&self) {
@@ -168,7 +175,7 @@ impl<'a> Former<'a> {
             return;
         }
         let mut all = self.stored();
-        all.retain(|(id, _)| !unsaved.contains_key(id));
+        all.retain(|(key, _)| !unsaved.contains_key(key));
         all.extend(unsaved);
         all.drain(..all.len().saturating_sub(STORED_MAX));
         let settings = self.service.settings();
@@ -182,7 +189,7 @@ impl<'a> Former<'a> {
 pub async fn run(service: Service) {
     let former = service.former();
     let unfinished = former.stored().into_iter().filter(|it| !it.1.has_ended());
-    unfinished.for_each(|(id, _)| former.watch(id));
+    unfinished.for_each(|((id, _), _)| former.watch(id));
     loop {
         while lock(&former.state.watched).is_empty() {
             former.state.changed.notified().await;

@@ -129,10 +129,13 @@ impl Plan {
         let mut holders = others.filter(|it| it.standing.is_storage_member());
         let holder_count = holders.clone().count();
         let has_receiver = holders.any(|it| it.alive);
+        // The other side of a removal by hand takes no data, although it may be running.
+        let is_apart =
+            overview.admission.is_asking || overview.activity == Activity::Waits(Wait::Choice);
         let is_shut_out = matches!(
             overview.activity,
             Activity::Out | Activity::Waits(Wait::Acceptance)
-        ) || (overview.admission.is_asking && !has_receiver);
+        ) || (is_apart && !has_receiver);
         let is_stopped = overview.state == NodeState::Stop;
         let is_diskless = overview.health.store == "diskless";
         let mut plan = Plan {

@@ -2,9 +2,10 @@
 
 use roundel_test_support::browser::Browser;
 use roundel_test_support::wait::until;
+use serde_json::json;
 
 use super::{PAGE, as_owner, inspect, log_in};
-use crate::client::PASSWORD;
+use crate::client::{PASSWORD, shell};
 use crate::file::{answer, press};
 use crate::process::DEADLINE;
 use crate::remote::OWNER_CODE;
@@ -53,7 +54,8 @@ fn retired_board_is_erased_and_the_list_says_which_still_has_files() {
         browser.open(link.as_str().unwrap());
         log_in(browser, PASSWORD);
         press(browser, "Erase shed");
-        assert!(!browser.text("#machines").contains("attic"));
+        let lists = "return machines.textContent + cards.textContent";
+        assert!(!browser.run(lists).to_string().contains("attic"));
         confirm_erasure(browser, "shed");
         browser.wait_for_text("#notice[open]", "Show the progress");
         browser.open(&format!("{PAGE}?enter#/boards"));
@@ -104,6 +106,12 @@ fn erasure_of_a_new_board_at_its_address_does_not_clear_a_removed_one() {
         answer(browser, "not admitted", "#sure-go");
         wait_for_row(browser, "cellar", "refused");
         wait_for_row(browser, "cellar", "It was in your ring");
+        until("it may be erased", DEADLINE, || {
+            let erasure = boards.with(|ring| ring.board(1).call("get_erasure", json!({})));
+            let plan = erasure.map_err(|it| it.to_string())?["plan"].take();
+            let is_possible = plan["refusal"].is_null() && plan["discards"] == true;
+            is_possible.then_some(()).ok_or(plan.to_string())
+        });
 
         boards.with(|ring| ring.board(1).replace("shed"));
         press(browser, "Accept shed");
@@ -114,6 +122,30 @@ fn erasure_of_a_new_board_at_its_address_does_not_clear_a_removed_one() {
         browser.click("#notice-close");
         wait_for_row(browser, "shed", "has reported that it is erased");
         wait_for_row(browser, "cellar", "may still have your files");
+    });
+}
+
+#[test]
+fn copy_of_an_erased_card_counts_as_not_erased() {
+    as_owner(&["attic", "cellar"], |browser, boards| {
+        browser.go("boards");
+        let card = boards.with(|ring| ring.board(1).data_dir());
+        boards.with(|ring| ring.board(1).kill());
+        assert!(shell(&format!("cp -a {card:?} {card:?}.copy")).0);
+        boards.with(|ring| ring.board(1).start());
+        boards.with(|ring| ring.settle(2));
+        press(browser, "Erase cellar");
+        confirm_erasure(browser, "cellar");
+        browser.wait_for_text("#notice[open]", "cellar is erased");
+        browser.click("#notice-close");
+        boards.with(|ring| ring.board(1).kill());
+        assert!(shell(&format!("rm -r {card:?} && mv {card:?}.copy {card:?}")).0);
+        boards.with(|ring| ring.board(1).start());
+        wait_for_row(browser, "cellar", "online");
+        boards.with(|ring| ring.settle(2));
+        press(browser, "Retire cellar");
+        answer(browser, "still has your files", "#sure-go");
+        wait_for_row(browser, "cellar", "It still has your files");
     });
 }
 

@@ -98,7 +98,7 @@ async function follow({ node, name, url, powers_off: powersOff }, dest) {
     } else if (now) {
       say(status, now.progress.state === 'leaving' ? 'It is handing its data to the other boards. You may close this: Boards shows the end.' : 'It is about to overwrite its data.');
     } else if (!status.firstElementChild) {
-      status.replaceChildren('It has stopped to erase its data. ', url ? make('a', { href: url }, 'Show the progress') : '');
+      status.replaceChildren('It has stopped to erase its data. ', url ? make('a', { href: url }, 'Show the progress') : '', url && !dest ? ', which is the only place where it reports the end.' : '');
     }
     await new Promise((resolve) => { setTimeout(resolve, POLL_MS); });
   }

@@ -116,6 +116,8 @@ if (!owner.isLocked) {
       showAll();
     },
     cluster(answer) {
+      // A board that is in no ring knows only what the others were when it left.
+      if (state.node && answer.cluster.nodes.every((it) => it.hash !== state.node.hash)) answer.cluster.nodes = [];
       state.cluster = answer.cluster;
       clusterAt = performance.now();
       labels.clear();

@@ -108,10 +108,8 @@ export function show(shown, members, self, statsOf) {
   /** @type {(rows: Row[]) => Row[]} */
   const sorted = (rows) => rows.sort((a, b) => called(a.board).localeCompare(called(b.board)));
   const [waiting, refused] = key.requests();
-  // A board that is in no ring knows only what the others were when it left.
-  const isInRing = members.some((it) => it.hash === self);
-  const present = physical(shown).filter((it) => isInRing || it.hash === self).map((it) => memberRow(it, members, self));
-  const past = former.filter((it) => isInRing && !members.some(({ hash }) => hash === it.id)).map((it) => formerRow(it, members));
+  const present = physical(shown).map((it) => memberRow(it, members, self));
+  const past = former.filter((it) => members.length > 0 && !members.some(({ hash }) => hash === it.id)).map((it) => formerRow(it, members));
   /** @type {(requests: typeof waiting, isRefused: boolean) => Row[]} */
   const asking = (requests, isRefused) => requests.map((it) => requestRow(it, isRefused, past.find((row) => row.board.hash === it.id)));
   const groups = [asking(waiting, false), present, asking(refused, true), past];

@@ -1,6 +1,7 @@
 // The forms for timers, triggers and devices. Members that a form does not show are kept.
 
 import { Failure, membersOf } from './wire.js';
+import { checked } from './zone.js';
 
 /**
  * @typedef {import('./dialog.js').Field} Field
@@ -65,7 +66,8 @@ export const FORMS = {
     members(values) {
       const { mode, at, weekdays, zone, count, unit, loop } = values;
       if (mode === 'at' && weekdays.length === 0) throw new Failure('Choose at least one day.');
-      const when = mode === 'at' ? { at, zone, weekdays: weekdays.length < 7 ? weekdays : undefined } : { duration: Math.round(count * unit) };
+      if (mode === 'duration' && !(count > 0)) throw new Failure('Give an interval above 0.');
+      const when = mode === 'at' ? { at, zone: checked(zone), weekdays: weekdays.length < 7 ? weekdays : undefined } : { duration: Math.round(count * unit) };
       return { at: undefined, zone: undefined, weekdays: undefined, duration: undefined, ...when, loop, ...effectOf(values) };
     },
   },

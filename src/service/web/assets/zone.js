@@ -1,12 +1,21 @@
 // The ring's time zone, in Settings.
 
-import { call, poll } from './wire.js';
+import { Failure, call, poll } from './wire.js';
 import { say } from './word.js';
 import { button, byId, render } from './dom.js';
 import { edit } from './dialog.js';
 import * as owner from './owner.js';
 
 export const BROWSER_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/**
+ * Returns a zone as it was typed. A board would read `UTC+1` as POSIX does, which is an hour behind UTC.
+ * @param {string} text
+ */
+export function checked(text) {
+  if (/^[a-z]*\s*[+-][\d:]+$/i.test(text.trim())) throw new Failure(`Give the zone by its name, such as ${BROWSER_ZONE === 'UTC' ? 'Europe/Berlin' : BROWSER_ZONE}.`);
+  return text.trim();
+}
 
 /**
  * Asks for the time zone, and proposes the browser's.
@@ -16,7 +25,7 @@ export function choose(onChange) {
   edit({
     title: 'Set the time zone',
     fields: [{ name: 'zone', label: 'Time zone', value: BROWSER_ZONE, hint: 'Messages and new timers use it.' }],
-    submit: ({ zone }) => call('set_program', { zone: zone.trim() }).then(onChange),
+    submit: ({ zone }) => call('set_program', { zone: checked(zone) }).then(onChange),
   });
 }
 
