@@ -52,7 +52,7 @@ export function show(state, node) {
   const present = new Set(nodes.map((node) => node.hash));
   for (const id of figures.keys()) if (!present.has(id)) figures.delete(id);
   paint();
-  if (router.isShown('boards') && nodes.some((node) => !known.has(node.hash))) ask();
+  if (router.isShown('boards') && (known.size !== present.size || nodes.some((node) => !known.has(node.hash)))) ask();
 }
 
 /** A board's figures. */

@@ -110,8 +110,9 @@ export function show(shown, members, self, statsOf) {
   const [waiting, refused] = key.requests();
   const present = physical(shown).map((it) => memberRow(it, members, self));
   const past = former.filter((it) => members.length > 0 && !members.some(({ hash }) => hash === it.id)).map((it) => formerRow(it, members));
-  /** @type {(requests: typeof waiting, isRefused: boolean) => Row[]} */
-  const asking = (requests, isRefused) => requests.map((it) => requestRow(it, isRefused, past.find((row) => row.board.hash === it.id)));
+  /** @type {(requests: typeof waiting, isRefused: boolean) => Row[]} A board's last request outlasts the start of its erasure. */
+  const asking = (requests, isRefused) => requests.filter((it) => !former.some(({ id, erasure }) => id === it.id && erasure))
+    .map((it) => requestRow(it, isRefused, past.find((row) => row.board.hash === it.id)));
   const groups = [asking(waiting, false), present, asking(refused, true), past];
   // A removed board that asks to join again is listed once.
   const rows = groups.flatMap(sorted).filter((row, at, all) => all.findIndex((it) => it.board.hash === row.board.hash) === at);
