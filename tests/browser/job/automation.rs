@@ -1,5 +1,6 @@
 //! Writing, running and removing a script.
 
+use roundel_test_support::browser::ENTER;
 use serde_json::json;
 
 use super::{as_owner, inspect, reload};
@@ -29,7 +30,15 @@ fn script_is_run_and_neither_a_draft_nor_another_change_is_lost() {
         browser.wait_for_text("#script-result", "theirs");
         assert_eq!(call(browser, "dim", json!({})), "theirs");
         browser.click("#script-save");
-        press(browser, "Run dim");
+        browser.wait_for_text("#script-done", "dim is saved");
+        browser.run(r#"document.querySelector("[aria-label='Run dim']").focus()"#);
+        call(
+            browser,
+            "set_method",
+            json!(["other", "function other() {}"]),
+        );
+        browser.wait_for_text("#script-rows", "other");
+        browser.press(&[ENTER]);
         browser.fill("#field-params", r#"{"to": 3}"#);
         browser.save_form();
         browser.wait_for_text("#notice[open]", "Returns 7\nprints dimmed");

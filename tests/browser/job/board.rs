@@ -170,7 +170,7 @@ fn advice_fits_a_stolen_board() {
         browser.click("#notice-close");
         wait_for_row(browser, "shed", "It cannot join again");
         browser.go("overview");
-        browser.wait_for_text("#banner", "shed was revoked, so two copies are left");
-        assert!(!browser.text("#banner").contains("cable"));
+        let problem = "shed was revoked, so two copies are left of three\nAdd a new board.";
+        browser.wait_for_text("#banner", problem);
     });
 }

@@ -84,7 +84,22 @@ export function remember(name, value, store = 'localStorage') {
 const rendered = new WeakMap();
 
 /**
- * Rebuilds an element's children only if `data` has changed, so that focus and selection survive.
+ * Replaces an element's children. The focus and an open menu pass to the controls of the same name.
+ * @param {Element} element
+ * @param {(Node | string)[]} children
+ */
+export function refill(element, children) {
+  const focused = /** @type {?HTMLElement} */ (element.contains(document.activeElement) ? document.activeElement : null);
+  const openMenu = element.querySelector('[aria-expanded=true]');
+  element.replaceChildren(...children);
+  /** @type {(old: ?Element) => any} */
+  const successorOf = (old) => (!old || old.isConnected ? old : [...element.querySelectorAll('[aria-label]')].find((it) => it.ariaLabel === old.ariaLabel));
+  successorOf(openMenu)?.setAttribute('aria-expanded', 'true');
+  successorOf(focused)?.focus({ preventScroll: true });
+}
+
+/**
+ * Rebuilds an element's children only if `data` has changed, so that a selection survives.
  * @param {Element} element
  * @param {unknown} data
  * @param {() => (Node | string | false | null)[]} build
@@ -93,7 +108,7 @@ export function render(element, data, build) {
   const key = JSON.stringify(data);
   if (rendered.get(element) === key) return;
   rendered.set(element, key);
-  element.replaceChildren(...build().flatMap((child) => child || []));
+  refill(element, build().flatMap((child) => child || []));
 }
 
 /**

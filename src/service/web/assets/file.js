@@ -307,18 +307,11 @@ function showRows() {
   while (first > 0 && first >= total) first -= pageRows();
   const shown = shownRows();
   const body = byId('file-rows');
-  /** @param {string} label */
-  const labelled = (label) => [...body.querySelectorAll('a, button, input')].find((it) => it.getAttribute('aria-label') === label);
-  const openMenu = body.querySelector('[aria-expanded=true]')?.getAttribute('aria-label');
-  const focused = body.contains(document.activeElement) ? document.activeElement?.getAttribute('aria-label') : undefined;
+  const hadFocus = body.contains(document.activeElement);
   render(body, [shown, isGrid, owner.storesFiles(), earlier.current(), Boolean(retention.of(folder.bucket))], () => shown.map((row) => rowOf(row, {
     isTile: isGrid, mayChange: mayChange(row.place.bucket), onSelect: (isSelected) => select([row], isSelected), onView: () => view(rows ?? [], row),
   })));
-  // A refresh leaves an open menu open.
-  if (openMenu) labelled(openMenu)?.setAttribute('aria-expanded', 'true');
-  if (focused && !body.contains(document.activeElement)) {
-    /** @type {HTMLElement} */ (labelled(focused) ?? byId('file-path')).focus({ preventScroll: true });
-  }
+  if (hadFocus && !body.contains(document.activeElement)) byId('file-path').focus({ preventScroll: true });
   byId('file-table').hidden = total === 0;
   byId('file-table').className = `files ${isGrid ? 'tiles' : 'lines'}`;
   say(byId('file-layout'), isGrid ? 'List' : 'Grid');

@@ -2,7 +2,7 @@
 // it is looked at.
 
 import { Failure, call, callText, elementsOf, membersOf } from './wire.js';
-import { button, explained, recall, remember, render } from './dom.js';
+import { button, explained, recall, refill, remember, render } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 import { definitionIn, own, withOutput, wordOf } from './script-editor.js';
 import * as owner from './owner.js';
@@ -100,7 +100,7 @@ function dismiss({ version }) {
 function list(all) {
   const table = find('script-rows');
   const versions = all.map(([it]) => it.name + it.version).join();
-  if (versions !== listed) table.replaceChildren(...all.map(([it, kind]) => row(it, kind)));
+  if (versions !== listed) refill(table, all.map(([it, kind]) => row(it, kind)));
   listed = versions;
   all.forEach(([it], place) => say(table.rows[place].cells[3], nextOf(it.duty)));
   find('script-empty').hidden = all.length > 0;
