@@ -78,7 +78,10 @@ impl Report {
     }
 
     fn to_response(&self, board: Option<Id>) -> String {
-        let board = board.map_or_default(|it| format!("{BOARD_FIELD}: {it}\r\n"));
+        let board = match board {
+            Some(id) => format!("{BOARD_FIELD}: {id}\r\n"),
+            None => String::new(),
+        };
         let refresh = match self.state {
             Progress::Running | Progress::Blocked => "Refresh: 2\r\n",
             Progress::Done | Progress::Partial => "",
