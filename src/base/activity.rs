@@ -77,7 +77,7 @@ pub struct ExcludedBoard {
     pub endpoint: Option<SocketAddr>,
     /// The generation of its entry in the roster, which a rejoin raises.
     pub generation: u32,
-    /// It has handed its data over, and has left by itself.
+    /// Whether the board left the ring on request, rather than being removed by the others.
     pub has_left: bool,
     /// The reason.
     pub exclusion: Exclusion,

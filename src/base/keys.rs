@@ -143,7 +143,7 @@ pub struct KeyView {
     pub fingerprint: Fingerprint,
     /// Boards that request to join.
     pub asking: Vec<JoinRequestView>,
-    /// Boards that still request it, and that the owner has refused.
+    /// Boards that still request to join, although the owner has refused them.
     pub refused: Vec<JoinRequestView>,
     /// The one-time code that this board generated, while it is valid or known to be used up.
     pub code: Option<CodeView>,

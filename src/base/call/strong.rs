@@ -51,9 +51,9 @@ pub struct KeyTimes {
     pub revision: Revision,
     /// The time since that write, to a second.
     pub age: Duration,
-    /// It was written under an earlier leader, so `age` is only a lower bound.
+    /// Whether the write precedes the current leader's term. `age` is then a lower bound.
     pub is_older: bool,
-    /// Its lease, and the time until that expires.
+    /// The key's lease, and the time until the lease expires.
     pub lease: Option<(Revision, Duration)>,
 }
 

@@ -248,7 +248,7 @@ impl Board {
         self.list_meetings(false)
     }
 
-    /// Lists those that the owner has refused, unless this board waits for them.
+    /// Lists the refused boards of the other ring, unless this board waits to join that ring.
     pub(super) fn refused_other_side(&self) -> impl Iterator<Item = JoinRequestView> {
         self.list_meetings(true)
     }

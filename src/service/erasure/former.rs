@@ -29,12 +29,12 @@ use crate::rpc::join_all;
 use crate::setting::{Setting, Table};
 use crate::{Failure, Service};
 
-/// A board is asked for this long after it has left, was listed, or has last reported progress.
+/// A board is probed for this long after it has left, was listed, or has last reported progress.
 const WATCH_TIME: Duration = Duration::from_secs(600);
 /// A board with the SD card image reports its end for five seconds, and then switches itself off.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
-/// The boards that one listing begins to ask.
+/// The most boards whose probes one call of `get_former_nodes` starts.
 const LISTED_WATCH_MAX: usize = 8;
 /// The boards whose progress is stored. The oldest is dropped first.
 const STORED_MAX: usize = 64;
@@ -54,10 +54,10 @@ impl Setting for Erasures {
     const TABLE: Table = Table::ERASURES;
 }
 
-/// What a board knows about the erasure of others, apart from the ring's setting.
+/// The in-memory state of the probes of former boards. Their results are stored in `Erasures`.
 #[derive(Default)]
 pub(crate) struct FormerState {
-    /// The boards that are asked, each until a time.
+    /// The boards to probe, each with the time at which its probes end.
     watched: Mutex<BTreeMap<Id, Time>>,
     /// The answers that are not stored. A ring without an owner stores no settings.
     unsaved: Mutex<BTreeMap<Departure, Progress>>,

@@ -24,7 +24,7 @@ pub enum Outage {
         /// No space is freed until the owner removes the board too.
         is_awaited: bool,
         has_successor: bool,
-        /// It was lost or stolen, and cannot return.
+        /// The owner has revoked the board, so it cannot rejoin.
         is_revoked: bool,
     },
     /// No space is freed while this removed board may return.

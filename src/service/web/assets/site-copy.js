@@ -121,7 +121,7 @@ export function restoreOne(site) {
     title: `Restore one folder from ${name}`,
     word: 'Restore',
     fields: [
-      { name: 'share', label: 'Bucket', options: (whole?.parts ?? copies).map((it) => [it.share, shareText(it.share)]) },
+      { name: 'share', label: 'Folder', options: (whole?.parts ?? copies).map((it) => [it.share, shareText(it.share)]) },
       { name: 'to', label: 'Into the folder', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.', when: ({ share }) => hasTarget(share) },
       { name: 'time', label: 'As it was at', type: 'datetime-local', isOptional: true, hint: 'If empty, the latest copy.' },
       { name: 'partial', label: 'Take what is left, if that time has partly expired', type: 'checkbox', when: ({ time }) => time !== '' }],
