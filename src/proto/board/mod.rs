@@ -25,7 +25,7 @@
 //! A part never calls another part. It reads shared state from the `context::Context` and queues
 //! a `context::Notice` for the others. The files next to the parts implement `Board` itself.
 //! `client`, `own`, `survivor` and `storage` dispatch calls and store results, and `message` and
-//! `notice` do so for peer messages and notices.
+//! `notice` do so for peer messages and notices, and `timer` for expired timers.
 //! `hello` runs the link handshake, and `identity` handles a cloned SD card. `key`, `code`,
 //! `rotation`, `owner`, `privacy`, `fingerprint` and `waiting` manage the cluster keys, pairing and
 //! access. `exclusion` handles former boards, and `activity` says what this board does now.
@@ -88,6 +88,7 @@ mod separation;
 mod storage;
 mod survivor;
 mod tag;
+mod timer;
 mod uplink;
 mod waiting;
 mod walk;
@@ -107,7 +108,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use self::context::Settings;
-use self::context::{BOOTSTRAP_PERIOD, CallPurpose, Context, DataEvent, Phase, Timer};
+use self::context::{CallPurpose, Context, DataEvent, Phase, Timer};
 pub use self::integrity::{has_all_records, reports_loss};
 pub use self::link::LinkEvent;
 pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Route, Transmit};
@@ -409,77 +410,6 @@ impl Board {
             }
             _ => self.cx.counters.count("datagrams_dropped"),
         }
-        self.settle();
-    }
-
-    /// Runs all timers that have expired.
-    pub fn handle_timeout(&mut self, now: Now) {
-        self.cx.now = now;
-        if self.cx.phase != Phase::Departed {
-            self.cx.detector.handle_timeout(now.time);
-        }
-        self.fingerprint.handle_timeout(now.time);
-        while let Some(&(at, timer)) = self.cx.timers.first() {
-            if at > now.time {
-                break;
-            }
-            self.cx.timers.pop_first();
-            match timer {
-                Timer::LinkOpen(link) => self.links.on_open_timeout(&mut self.cx, link),
-                Timer::LinkIdle => self.links.sweep_links(&mut self.cx),
-                Timer::RingCall(call) => {
-                    let ended = self.calls.abort(call);
-                    self.on_call_finished(ended);
-                }
-                // The log of a former identity must not get into the ring.
-                Timer::Bootstrap if self.strong.is_disowning_log() => {
-                    self.cx.rearm(now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
-                }
-                Timer::Bootstrap => {
-                    let opening = self.links.first_contact_count(&self.cx);
-                    self.member.bootstrap(&mut self.cx, opening);
-                }
-                Timer::Connect(id) => self.member.connect_hinted(&mut self.cx, id),
-                Timer::Reconnect => self.member.reconnect(&mut self.cx),
-                Timer::Gossip => self.member.gossip_round(&mut self.cx),
-                Timer::FlushGossip => self.member.flush_changes(&mut self.cx),
-                Timer::Handoff => self.repair.start_handoff(&mut self.cx),
-                Timer::RequestRanges => self.member.request_ranges(&mut self.cx),
-                Timer::LeaveDeadline => self.member.on_leave_deadline(&mut self.cx),
-                Timer::PersistRoster => self.member.persist_roster(&mut self.cx),
-                Timer::RingTick => self.tick_ring(),
-                Timer::EnterRing => self.enter_ring(),
-                Timer::Removal => self.member.on_removal_timer(&mut self.cx),
-                Timer::Pace => self.repair.advance_pass(&mut self.cx),
-                Timer::HintReview => self.repair.request_handoff(&mut self.cx),
-                Timer::Discard => self.repair.load_discard_page(&mut self.cx),
-                Timer::AntiEntropy => self.repair.anti_entropy_round(&mut self.cx),
-                Timer::Comparison(operation) => {
-                    self.repair.on_comparison_timer(&mut self.cx, operation)
-                }
-                Timer::Keys => self.on_keys_timer(),
-                Timer::KeyringRetry => self.retry_keyring_write(),
-                Timer::Rotation => self.finish_rotation(),
-                Timer::Reset => self.on_reset_timer(),
-                Timer::Privacy => self.answer_privacy_calls(),
-                Timer::VerifyUnknown => self.on_verify_timer(),
-                Timer::CallBack => self.links.on_call_back_timer(&mut self.cx),
-                Timer::Code => self.on_code_timer(),
-                Timer::Strong => self.strong.handle_timeout(&mut self.cx),
-                Timer::Files => self.files.handle_timeout(&mut self.cx),
-                Timer::Integrity => self.integrity.advance(&mut self.cx),
-                Timer::Pair => self.pair.advance(&mut self.cx),
-                Timer::Uplink => self.uplink.advance(&mut self.cx),
-                Timer::Program => self.program.handle_timeout(&mut self.cx),
-                Timer::Schedule => self.scheduler.handle_timeout(&mut self.cx),
-                // Only a wake-up: `settle` loads the next page.
-                Timer::Sweep => {}
-            }
-        }
-        self.integrity.check_hang(&mut self.cx);
-        self.member.lineage.tick(&mut self.cx);
-        self.pair.tick(&mut self.cx);
-        self.bucket.handle_timeout(&mut self.cx);
         self.settle();
     }
 
