@@ -251,20 +251,24 @@ fn status_lines(
         "Ring",
         ring(node, state, evidence, paint)
     ));
-    lines.push(format!(
-        "{:<15} {}",
-        "Replicated",
-        replicated(state, stats, files, evidence, paint)
-    ));
+    // A board outside a ring has only the figures from before it left.
+    let is_member = node.state != "stop";
+    let replicas = match is_member {
+        true => replicated(state, stats, files, evidence, paint),
+        false => paint.warn("not known: this board is in no ring"),
+    };
+    lines.push(format!("{:<15} {replicas}", "Replicated"));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
-    lines.extend(file_lines(files, evidence, paint));
-    let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    lines.extend(backup::lines(
-        &evidence.backups,
-        since_1970.as_millis() as u64,
-        paint,
-    ));
-    lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
+    if is_member {
+        lines.extend(file_lines(files, evidence, paint));
+        let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        lines.extend(backup::lines(
+            &evidence.backups,
+            since_1970.as_millis() as u64,
+            paint,
+        ));
+        lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
+    }
     lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
     lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));
     if evidence.is_waiting {

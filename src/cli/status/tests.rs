@@ -8,9 +8,18 @@ fn render(nodes: serde_json::Value, stats: serde_json::Value) -> String {
 }
 
 fn render_in_mode(mode: &str, nodes: serde_json::Value, stats: serde_json::Value) -> String {
+    render_in_state("active", mode, nodes, stats)
+}
+
+fn render_in_state(
+    state: &str,
+    mode: &str,
+    nodes: serde_json::Value,
+    stats: serde_json::Value,
+) -> String {
     let id = "ab".repeat(32);
     let node = json!({"name": "calm-heron", "version": "0.1.0", "cluster": "home", "hash": id,
-        "addr": "10.0.0.1", "port": 38400, "state": "active"});
+        "addr": "10.0.0.1", "port": 38400, "state": state});
     let cluster = json!({"cluster": {"name": "home", "id": null, "settled": true,
         "copies": 3, "points": 128, "mode": mode, "nodes": nodes}});
     let mut all = json!({"uptime_ms": 65000, "items": 7, "handover_pending": 0,
@@ -37,6 +46,16 @@ fn render_in_mode(mode: &str, nodes: serde_json::Value, stats: serde_json::Value
 fn node(name: &str, alive: bool) -> serde_json::Value {
     json!({"name": name, "hash": name, "addr": null, "port": null, "state": "active",
         "alive": alive, "for_ms": 3000})
+}
+
+#[test]
+fn board_that_has_left_makes_no_claim_about_replicas() {
+    let nodes = json!([node("a", true), node("b", true)]);
+    let of = |state| render_in_state(state, "full", nodes.clone(), json!({}));
+    assert!(of("active").contains("each on 2 boards"));
+    let text = of("stop");
+    assert!(text.contains("Replicated      not known"), "{text}");
+    assert!(text.contains("Safe to unplug  yes"), "{text}");
 }
 
 #[test]

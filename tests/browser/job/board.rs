@@ -53,6 +53,11 @@ fn retired_board_is_erased_and_the_list_says_which_still_has_files() {
         let link = browser.run("return document.querySelector('#notice a').href");
         browser.open(link.as_str().unwrap());
         log_in(browser, PASSWORD);
+        browser.go("overview");
+        browser.wait_for_text("#banner", "This board has left its ring");
+        let is_shown = "return document.getElementById('summary-facts').checkVisibility()";
+        assert_eq!(browser.run(is_shown), false);
+        browser.go("boards");
         press(browser, "Erase shed");
         let lists = "return machines.textContent + cards.textContent";
         assert!(!browser.run(lists).to_string().contains("attic"));

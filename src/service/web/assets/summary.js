@@ -37,6 +37,8 @@ export async function load() {
 
 /** @param {{alerts?: {code: string}[]}} health */
 export function follow(health) {
+  // A board that has left has only the figures from before.
+  byId('summary-ring').hidden = (health.alerts ?? []).some((it) => it.code === 'left');
   const before = problems;
   problems = JSON.stringify((health.alerts ?? []).map((it) => it.code).filter((code) => /^(backup|key)_/.test(code)));
   if (before && before !== problems && owner.rules() && router.isShown('overview')) load();
