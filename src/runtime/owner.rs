@@ -13,7 +13,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -50,6 +50,10 @@ pub struct Keeper {
     /// Limits the number of requests that compute a hash or wait to.
     waiting: Semaphore,
     changed: watch::Sender<Option<Credential>>,
+    /// The credentials that the board reports, each with its generation.
+    reported: mpsc::Sender<(u64, Credential)>,
+    /// The other end of `reported`; locked while credentials are adopted.
+    unadopted: Mutex<mpsc::Receiver<(u64, Credential)>>,
 }
 
 impl Keeper {
@@ -73,6 +77,7 @@ impl Keeper {
         };
         let (changed, _) = watch::channel(stored.clone());
         let card = card.and_then(read_claim_code);
+        let (reported, unadopted) = mpsc::channel();
         Ok(Arc::new(Keeper {
             owner: Mutex::new(Owner::new(stored, random::<CODE_BYTES>()?).with_card(card)),
             generation: AtomicU64::new(0),
@@ -82,6 +87,8 @@ impl Keeper {
             hashing: tokio::sync::Mutex::default(),
             waiting: Semaphore::new(limit::OWNER_WAITING_MAX),
             changed,
+            reported,
+            unadopted: Mutex::new(unadopted),
         }))
     }
 
@@ -90,17 +97,27 @@ impl Keeper {
         self.changed.subscribe()
     }
 
-    /// Adopts the ring's credential, as reported by the board, if it takes precedence over the
-    /// local one. Blocks while the file is written.
-    ///
-    /// # Errors
-    /// [`OwnerError::Storage`], [`PasswordError::Damaged`]. The local credential stays in effect.
-    pub fn adopt(&self, theirs: Credential) -> Result<(), OwnerError> {
-        self.adopt_in(self.generation(), theirs)
+    /// Queues a credential that the board has reported in that generation, for
+    /// [`Keeper::adopt_queued`].
+    pub(crate) fn queue(&self, generation: u64, credential: Credential) {
+        // The receiver lives as long as the sender.
+        let _ = self.reported.send((generation, credential));
     }
 
-    /// As [`Keeper::adopt`], for a credential that the board received in that generation.
-    pub(crate) fn adopt_in(&self, generation: u64, theirs: Credential) -> Result<(), OwnerError> {
+    /// Adopts the queued credentials in their order. Blocks while the file is written.
+    ///
+    /// The order matters: a board that joins first demotes its own credential, and only then does
+    /// the ring's take precedence.
+    pub(crate) fn adopt_queued(&self) {
+        for (generation, credential) in lock(&self.unadopted).try_iter() {
+            if let Err(error) = self.adopt_in(generation, credential) {
+                tracing::warn!(%error, "cannot save the owner's password on this board");
+            }
+        }
+    }
+
+    /// Stores the ring's credential if it takes precedence. After an error, the local one stays.
+    fn adopt_in(&self, generation: u64, theirs: Credential) -> Result<(), OwnerError> {
         if !self.owner().is_superseded_by(&theirs) {
             return Ok(());
         }
@@ -404,6 +421,28 @@ mod tests {
         ));
         keeper.remove_stale_file().unwrap();
         assert!(!keeper.is_claimed() && !temp.path().join(FILE).exists());
+    }
+
+    #[test]
+    fn board_that_joins_ends_with_the_password_of_the_ring() {
+        let hash = |salt| password::hash("correct horse battery", [salt; SALT_BYTES]).unwrap();
+        let (own, rings) = (hash(1), hash(2));
+        let credential = |version, phc: &String| Credential {
+            version,
+            phc: phc.clone(),
+        };
+        for _ in 0..20 {
+            let temp = tempfile::tempdir().unwrap();
+            let keeper = Keeper::new(temp.path(), None).unwrap();
+            keeper.adopt_in(0, credential(2, &own)).unwrap();
+            std::thread::scope(|scope| {
+                for reported in [credential(0, &own), credential(1, &rings)] {
+                    keeper.queue(0, reported);
+                    scope.spawn(|| keeper.adopt_queued());
+                }
+            });
+            assert!(keeper.holds(&credential(1, &rings)));
+        }
     }
 
     #[test]

@@ -47,13 +47,9 @@ impl Driver {
     /// Reports an event, and stores a password that came from another board.
     pub(super) fn report_event(&mut self, event: Event) {
         if let Event::OwnerChanged(credential) = &event {
-            let (owner, credential) = (self.owner.clone(), credential.clone());
-            let generation = self.board.keys().generation();
-            tokio::task::spawn_blocking(move || {
-                if let Err(error) = owner.adopt_in(generation, credential) {
-                    tracing::warn!(%error, "cannot save the owner's password on this board");
-                }
-            });
+            let owner = self.owner.clone();
+            owner.queue(self.board.keys().generation(), credential.clone());
+            tokio::task::spawn_blocking(move || owner.adopt_queued());
         }
         self.changed.send_replace(());
         let _ = self.reports.send(Report::Event(event));
