@@ -32,12 +32,17 @@ use super::principal::{Refusal, is_confidential, is_local, refuse};
 use super::web::PRESENTATION_PATH;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::endpoint::IpAddr;
+use roundel_base::health::{Membership, Problem};
 use roundel_base::id::Id;
 use roundel_base::owner::Refused;
 use roundel_base::text::without_mark;
 use roundel_proto::owner::Token;
 use roundel_script::BoxFuture;
 use roundel_security::password::PasswordError;
+
+/// A board that rejoins takes the ring's password, so a change on it would be lost.
+const LEFT_RING: &str = "this board has left its ring, so the password was not changed; change it \
+    on the page of a board in the ring";
 
 /// A request to the [`OwnerStore`]. Each counts as a login attempt of its source address.
 #[derive(Clone, PartialEq, Eq)]
@@ -308,6 +313,7 @@ impl Service {
                 OwnerRequest::LogIn { password }
             }
             _ if !self.is_owner(request, fields) => return refused(Refused::NoSession.into()),
+            _ if Box::pin(self.has_left_ring()).await => return refuse(409, LEFT_RING),
             _ => {
                 let shape = r#"{"password": …, "new_password": …}"#;
                 let Change {
@@ -321,6 +327,11 @@ impl Service {
             }
         };
         Box::pin(self.begin_session(request, fields, ask)).await
+    }
+
+    async fn has_left_ring(&self) -> bool {
+        let is_left = |it: &Problem| matches!(it, Problem::Membership(Membership::Left { .. }));
+        (self.overview().await).is_ok_and(|it| it.health.problems.iter().any(is_left))
     }
 
     async fn begin_session(

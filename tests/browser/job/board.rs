@@ -57,6 +57,13 @@ fn retired_board_is_erased_and_the_list_says_which_still_has_files() {
         browser.wait_for_text("#banner", "This board has left its ring");
         let is_shown = "return document.getElementById('summary-facts').checkVisibility()";
         assert_eq!(browser.run(is_shown), false);
+        browser.click("#account-password");
+        for field in ["#door-password", "#door-new", "#door-again"] {
+            browser.fill(field, PASSWORD);
+        }
+        browser.click("#door-go");
+        browser.wait_for_text("#door-fault", "the password was not changed");
+        browser.click("#door-cancel");
         browser.go("boards");
         press(browser, "Erase shed");
         let lists = "return machines.textContent + cards.textContent";
