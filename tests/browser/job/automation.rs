@@ -44,6 +44,8 @@ fn script_is_run_and_neither_a_draft_nor_another_change_is_lost() {
         browser.wait_for_text("#notice[open]", "Returns 7\nprints dimmed");
         assert_eq!(call(browser, "get", json!(["lamp"]))["value"], 3);
         browser.click("#notice-close");
+        let is_back = "document.activeElement.ariaLabel === 'Run dim'";
+        browser.wait("the focus is back on Run", is_back);
 
         let once = json!({"name": "once", "duration": 1_000, "method": "dim"});
         call(browser, "set_timer", once);

@@ -145,6 +145,17 @@ export function reveal(title, parts) {
   dialogOf('notice').showModal();
 }
 
+/** @type {?HTMLElement} The last control outside a dialog that had the focus. */
+let opener = null;
+addEventListener('focusin', ({ target }) => {
+  if (target instanceof HTMLElement && !target.closest('dialog')) opener = target;
+});
+// A browser returns the focus only to a control that is still shown, which one in an earlier dialog is not.
+addEventListener('close', () => {
+  if (document.querySelector('dialog[open]') || document.activeElement?.closest('body > :not(dialog)')) return;
+  (opener?.checkVisibility() ? opener : byId('content')).focus({ preventScroll: true });
+}, true);
+
 // Back closes a dialog as Escape does, and stays in the view. The viewer has a step of its own in the history.
 const { navigation } = /** @type {any} */ (window);
 navigation?.addEventListener('navigate', (/** @type {any} */ event) => {
