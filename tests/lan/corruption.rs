@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Lab, ring};
@@ -54,6 +54,21 @@ fn flush_to_table(node: &Node, store: &Path, value: &str) {
     panic!("the record stays in a journal");
 }
 
+/// Waits until no file has changed for two seconds. A compaction that has already read a table
+/// would replace it with an intact copy after the test has damaged it.
+fn wait_for_compaction(store: &Path) {
+    let size = |path: PathBuf| (fs::metadata(&path).map(|it| it.len()).ok(), path);
+    let (mut before, mut changed_at) = (Vec::new(), Instant::now());
+    wait::until("the compaction ends", Duration::from_secs(20), || {
+        let now = Vec::from_iter(files_below(store).into_iter().map(size));
+        if now != before {
+            (before, changed_at) = (now, Instant::now());
+        }
+        let is_quiet = changed_at.elapsed() > Duration::from_secs(2);
+        is_quiet.then_some(()).ok_or(format!("{before:?}"))
+    });
+}
+
 /// Flips one bit of `value` in every file that contains it.
 pub fn flip_bit(store: &Path, value: &str) {
     for (path, at) in files_containing(store, value.as_bytes()) {
@@ -76,6 +91,7 @@ fn board_exits_with_advice_when_store_is_corrupted_twice_in_a_row() {
         let put = || node.put(key, value).map_err(|error| format!("{error:?}"));
         wait::until("a put", Duration::from_secs(20), put);
         flush_to_table(&node, &store, value);
+        wait_for_compaction(&store);
         flip_bit(&store, value);
         println!("whoever asked was told {:?}", node.get(key));
         if round == 0 {
