@@ -1,10 +1,7 @@
 //! Runs long work that the owner has asked for, without slowing the board down.
 
-use std::sync::Mutex;
 use std::time::Duration;
 use std::{fs, io, thread};
-
-use roundel_base::sync::lock;
 
 /// The thread gets about a tenth of a core that the board needs.
 const NICENESS: i32 = 10;
@@ -64,14 +61,11 @@ pub fn core_count() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Runs tasks at the caller's priority, each on its own thread if the system gives one.
-pub fn in_parallel(tasks: Vec<Box<dyn FnOnce() + Send + '_>>) {
-    let (count, queue) = (tasks.len(), Mutex::new(tasks));
-    let work = || std::iter::from_fn(|| lock(&queue).pop()).for_each(|task| task());
-    thread::scope(|scope| {
-        for _ in 1..count {
-            let _ = thread::Builder::new().spawn_scoped(scope, work);
-        }
-        work();
-    });
+/// Runs `work` in a new rayon pool with this many threads, which have the caller's priority.
+///
+/// # Errors
+/// If the system refuses a thread.
+pub fn in_pool<T: Send>(threads: usize, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
+    Ok(pool.map_err(io::Error::other)?.install(work))
 }

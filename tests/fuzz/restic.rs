@@ -15,10 +15,7 @@ pub fn document(bytes: &[u8]) {
         assert_eq!(key.open(&mut bytes.to_vec()), Err(FormatError::Unauthentic));
     }
     if let Some(file) = KeyFile::parse(bytes).ok().filter(|it| it.work <= 256) {
-        assert!(
-            file.unlock(b"", 1, |tasks| tasks.into_iter().for_each(|task| task()))
-                .is_err()
-        );
+        assert!(file.unlock(b"").is_err());
     }
     for node in Tree::parse(bytes).map_or_else(|_| Vec::new(), |it| it.nodes) {
         let name = &node.name;

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use roundel_base::time::Time;
 
-use roundel_runtime::background::{core_count, in_parallel};
+use roundel_runtime::background::{core_count, in_pool};
 
 use crate::error::{Error, check_memory};
 use crate::store::Store;
@@ -80,7 +80,8 @@ pub(crate) async fn unlock(store: &Store, typed: &str) -> Result<Key, Error> {
             let fits = |threads: &usize| check_memory(*threads as u64 * file.memory_bytes).is_ok();
             let threads = (1..=file.threads_max(core_count())).rfind(fits);
             let threads = threads.ok_or(Error::NoMemory)?;
-            if let Ok(key) = file.unlock(password.as_bytes(), threads, in_parallel) {
+            let unlocked = in_pool(threads, || file.unlock(password.as_bytes()));
+            if let Ok(key) = unlocked.map_err(|_| Error::NoMemory)? {
                 return Ok(key);
             }
         }

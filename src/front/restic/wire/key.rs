@@ -2,12 +2,12 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use scrypt::{Params, scrypt};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::FormatError;
 use super::cipher::Key;
-use super::scrypt::{Costs, Task, scrypt};
 
 /// The longest key file.
 pub const KEY_FILE_BYTES_MAX: u64 = 16 * 1_024;
@@ -20,7 +20,7 @@ const BLOCKS_MAX: u64 = 4_096;
 
 /// A key file whose costs are within the limits.
 pub struct KeyFile {
-    costs: Costs,
+    costs: Params,
     salt: Vec<u8>,
     sealed: Vec<u8>,
     /// The memory that one thread of an attempt takes.
@@ -71,13 +71,10 @@ impl KeyFile {
         if memory_bytes > MEMORY_BYTES_MAX || work > WORK_MAX || r * p > BLOCKS_MAX {
             return Err(FormatError::TooLarge);
         }
+        let costs = Params::new(stored.n.ilog2() as u8, stored.r, stored.p);
         let decode = |text: &str| STANDARD.decode(text).map_err(|_| FormatError::Malformed);
         Ok(KeyFile {
-            costs: Costs {
-                log_n: stored.n.ilog2() as u8,
-                r: r as usize,
-                p: p as usize,
-            },
+            costs: costs.map_err(|_| FormatError::Malformed)?,
             salt: decode(&stored.salt)?,
             sealed: decode(&stored.data)?,
             memory_bytes,
@@ -88,24 +85,17 @@ impl KeyFile {
     /// Returns the number of threads that an attempt may use on so many cores.
     pub fn threads_max(&self, cores: usize) -> usize {
         let fitting = MEMORY_BYTES_MAX / self.memory_bytes.max(1);
-        cores.min(fitting.min(self.costs.p as u64) as usize)
+        cores.min(fitting.min(self.costs.p().into()) as usize)
     }
 
-    /// Returns the master key. This takes one core of a Raspberry Pi several seconds. `run` must
-    /// finish its tasks, of which there are up to `threads`.
+    /// Returns the master key. This takes one core of a Raspberry Pi several seconds. Each thread
+    /// of the current rayon pool takes [`KeyFile::memory_bytes`], which are not wiped afterwards.
     ///
     /// # Errors
     /// [`FormatError::Unauthentic`] for a wrong password, or [`FormatError::Malformed`].
-    pub fn unlock(
-        &self,
-        password: &[u8],
-        threads: usize,
-        run: fn(Vec<Task<'_>>),
-    ) -> Result<Key, FormatError> {
-        let derived = Key::filled(|key| {
-            scrypt((password, &self.salt), self.costs, (threads, run), key);
-            Ok::<_, FormatError>(())
-        })?;
+    pub fn unlock(&self, password: &[u8]) -> Result<Key, FormatError> {
+        let derived = Key::filled(|key| scrypt(password, &self.salt, &self.costs, key));
+        let derived = derived.map_err(|_| FormatError::Malformed)?;
         parse_master(derived.open(&mut Zeroizing::new(self.sealed.clone()))?)
     }
 }

@@ -19,7 +19,6 @@ pub mod compression;
 pub mod index;
 pub mod key;
 mod name;
-mod scrypt;
 pub mod snapshot;
 mod time;
 pub mod tree;
