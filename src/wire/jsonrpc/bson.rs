@@ -17,10 +17,6 @@
 //! which is exactly how BSON encodes an array. A response that BSON cannot represent is an error
 //! too: an integer beyond 64 bits, a name with U+0000, or an unpaired surrogate.
 //!
-//! Tests compare this module with the `bson` crate. The program does not use that crate: its reader
-//! pulls in dates, decimals and maps that take longer to compile than everything else here, and its
-//! writer copies a document once per enclosing level.
-//!
 //! The encodings share no parsed tree, because a value must be returned with exactly the bytes that
 //! were written.
 //!
@@ -31,23 +27,20 @@ use std::ops::Range;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bson::raw::{CStr, RawArrayBuf, RawBson, RawBsonRef, RawDocument, RawDocumentBuf};
+use bson::spec::BinarySubtype;
 
 use roundel_base::limit;
 
 use super::scan::{Fault, Scanner};
-
-mod read;
-mod tag;
-
-use read::{Document, Element, Malformed, Value};
 
 /// Suffix of the names of members that hold bytes as base64.
 const BASE64_SUFFIX: &str = "_base64";
 /// The name of the first member of a batch.
 const FIRST_BATCH_KEY: &str = "0";
 
-impl From<Malformed> for Fault {
-    fn from(_: Malformed) -> Self {
+impl From<bson::error::Error> for Fault {
+    fn from(_: bson::error::Error) -> Self {
         Fault::Bson
     }
 }
@@ -67,9 +60,9 @@ pub fn to_json(bytes: &[u8]) -> Result<Vec<u8>, Fault> {
     if bytes.len() > limit::MESSAGE_BYTES_MAX {
         return Err(Fault::Size { got: bytes.len() });
     }
-    let document = Document::new(bytes)?;
-    let first = document.elements().next();
-    let is_batch = matches!(first, Some(Ok(first)) if first.name == FIRST_BATCH_KEY);
+    let document = RawDocument::from_bytes(bytes)?;
+    let first = document.iter().next();
+    let is_batch = matches!(first, Some(Ok((name, _))) if name == FIRST_BATCH_KEY);
     let mut text = JsonWriter(Vec::with_capacity(bytes.len()));
     text.container(document, is_batch, 1)?;
     Ok(text.0)
@@ -79,13 +72,13 @@ pub fn to_json(bytes: &[u8]) -> Result<Vec<u8>, Fault> {
 /// [`digest_member`](super::digest_member) does for JSON.
 pub fn digest_member(body: &[u8]) -> Option<(Range<usize>, &str)> {
     let mut found = None;
-    for element in Document::new(body).ok()?.elements() {
-        let element = element.ok()?;
-        if element.name == "digest" && found.replace(element.value).is_some() {
+    for element in RawDocument::from_bytes(body).ok()? {
+        let (name, value) = element.ok()?;
+        if name == "digest" && found.replace(value).is_some() {
             return None;
         }
     }
-    let Value::String(text) = found? else {
+    let RawBsonRef::String(text) = found? else {
         // A value that is not a string is never a valid credential.
         return Some((0..0, ""));
     };
@@ -123,7 +116,7 @@ impl JsonWriter {
 
     fn container(
         &mut self,
-        document: Document<'_>,
+        document: &RawDocument,
         is_array: bool,
         depth: usize,
     ) -> Result<(), Fault> {
@@ -131,9 +124,9 @@ impl JsonWriter {
             return Err(Fault::Depth);
         }
         self.push(if is_array { "[" } else { "{" })?;
-        for (index, element) in document.elements().enumerate() {
-            let element = element?;
-            let name = element.name;
+        for (index, element) in document.iter().enumerate() {
+            let (name, value) = element?;
+            let name = name.as_str();
             if index > 0 {
                 self.push(",")?;
             }
@@ -143,36 +136,39 @@ impl JsonWriter {
             } else if name.parse() != Ok(index) {
                 return Err(Fault::Bson);
             }
-            self.value(element, depth)?;
+            self.value(name, value, depth)?;
         }
         self.push(if is_array { "]" } else { "}" })
     }
 
-    fn value(&mut self, element: Element<'_>, depth: usize) -> Result<(), Fault> {
-        let Element { name, kind, value } = element;
+    fn value(&mut self, name: &str, value: RawBsonRef<'_>, depth: usize) -> Result<(), Fault> {
         let unsupported = |next| Fault::Kind {
             name: name.chars().take(64).collect(),
-            kind: kind.to_owned(),
+            kind: format!("{:?}", value.element_type()),
             next,
         };
         match value {
-            Value::Document(it) => self.container(it, false, depth + 1),
-            Value::Array(it) => self.container(it, true, depth + 1),
-            Value::String(text) => self.push_string(text),
-            Value::Boolean(true) => self.push("true"),
-            Value::Boolean(false) => self.push("false"),
-            Value::Null => self.push("null"),
-            Value::Int64(number) => self.push(&number.to_string()),
-            // `Debug` always prints a fraction or an exponent, and parses back to the same number.
-            Value::Double(number) if number.is_finite() => self.push(&format!("{number:?}")),
-            Value::Double(_) => Err(unsupported("send a finite number")),
-            Value::Bytes(bytes) if name.ends_with(BASE64_SUFFIX) => {
-                self.push_string(&STANDARD.encode(bytes))
+            RawBsonRef::Document(it) => self.container(it, false, depth + 1),
+            RawBsonRef::Array(it) => {
+                self.container(RawDocument::from_bytes(it.as_bytes())?, true, depth + 1)
             }
-            Value::Other if kind != "Binary" => Err(unsupported("send it as text or a number")),
-            Value::Bytes(_) | Value::Other => Err(unsupported(
+            RawBsonRef::String(text) => self.push_string(text),
+            RawBsonRef::Boolean(value) => self.push(&value.to_string()),
+            RawBsonRef::Null => self.push("null"),
+            RawBsonRef::Int32(number) => self.push(&number.to_string()),
+            RawBsonRef::Int64(number) => self.push(&number.to_string()),
+            // `Debug` always prints a fraction or an exponent, and parses back to the same number.
+            RawBsonRef::Double(number) if number.is_finite() => self.push(&format!("{number:?}")),
+            RawBsonRef::Double(_) => Err(unsupported("send a finite number")),
+            RawBsonRef::Binary(it)
+                if it.subtype == BinarySubtype::Generic && name.ends_with(BASE64_SUFFIX) =>
+            {
+                self.push_string(&STANDARD.encode(it.bytes))
+            }
+            RawBsonRef::Binary(_) => Err(unsupported(
                 "send bytes as generic binary, in a member like value_base64",
             )),
+            _ => Err(unsupported("send it as text or a number")),
         }
     }
 }
@@ -184,138 +180,87 @@ impl JsonWriter {
 /// [`limit::ANSWERS_BYTES_MAX`]. Other faults if `text` is not valid JSON.
 pub fn from_json(text: &str) -> Result<Vec<u8>, Fault> {
     let mut scanner = Scanner::new(text).for_response();
-    let mut out = Vec::with_capacity(text.len());
-    match write_container(&mut scanner, &mut out)? {
-        Some(_) => scanner.end()?,
-        None => return unwritable("a document that is neither object nor array"),
-    }
-    Ok(out)
+    let bytes = match read_value(&mut scanner, "", limit::ANSWERS_BYTES_MAX)? {
+        RawBson::Document(document) => document.into_bytes(),
+        RawBson::Array(array) => array.as_bytes().to_vec(),
+        _ => return Err(unwritable("a document that is neither object nor array")),
+    };
+    scanner.end()?;
+    Ok(bytes)
 }
 
-fn unwritable<T>(what: &'static str) -> Result<T, Fault> {
-    Err(Fault::Unwritable { what })
+fn unwritable(what: &'static str) -> Fault {
+    Fault::Unwritable { what }
 }
 
-/// Writes an object or an array and returns its [`tag`]. Returns `None` if the next value is
-/// neither.
-fn write_container(scanner: &mut Scanner<'_>, out: &mut Vec<u8>) -> Result<Option<u8>, Fault> {
-    let start = out.len();
-    let kind = match scanner.peek() {
+/// Converts the next JSON value. An object or array may take `bytes_max` bytes.
+fn read_value(scanner: &mut Scanner<'_>, name: &str, bytes_max: usize) -> Result<RawBson, Fault> {
+    let room_after = |written: &[u8]| {
+        let room = bytes_max.checked_sub(written.len());
+        room.ok_or(unwritable("a response of more than 4 MiB"))
+    };
+    match scanner.peek() {
         b'{' => {
-            out.extend([0; 4]);
-            scanner.object(|scanner, name| write_element(scanner, name, out))?;
-            tag::DOCUMENT
+            let mut document = RawDocumentBuf::new();
+            scanner.object(|scanner, name| {
+                let key = <&CStr>::try_from(&**name);
+                let key = key.map_err(|_| unwritable("a member name with U+0000"))?;
+                let value = read_value(scanner, name, room_after(document.as_bytes())?)?;
+                document.append(key, value);
+                room_after(document.as_bytes()).map(drop)
+            })?;
+            Ok(document.into())
         }
         b'[' => {
-            out.extend([0; 4]);
-            let mut index = 0_usize;
+            let mut array = RawArrayBuf::new();
             scanner.array(|scanner| {
-                let name = index.to_string();
-                index += 1;
-                write_element(scanner, &name, out)
+                array.push(read_value(scanner, "", room_after(array.as_bytes())?)?);
+                room_after(array.as_bytes()).map(drop)
             })?;
-            tag::ARRAY
-        }
-        _ => return Ok(None),
-    };
-    out.push(0);
-    if out.len() > limit::ANSWERS_BYTES_MAX {
-        return unwritable("a response of more than 4 MiB");
-    }
-    let length = out.len() - start;
-    put_length(out, start, length);
-    Ok(Some(kind))
-}
-
-/// Fills in the length field at `offset`. Lengths are bounded by the response limit, so they fit in
-/// 32 bits.
-fn put_length(out: &mut [u8], offset: usize, length: usize) {
-    out[offset..offset + 4].copy_from_slice(&(length as u32).to_le_bytes());
-}
-
-fn write_element(scanner: &mut Scanner<'_>, name: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
-    if name.contains('\0') {
-        return unwritable("a member name with U+0000");
-    }
-    if out.len() > limit::ANSWERS_BYTES_MAX {
-        return unwritable("a response of more than 4 MiB");
-    }
-    let offset = out.len();
-    out.push(0);
-    out.extend_from_slice(name.as_bytes());
-    out.push(0);
-    let kind = match write_container(scanner, out)? {
-        Some(kind) => kind,
-        None => {
-            let value = scanner.value()?;
-            match value.as_bool() {
-                _ if value.is_null() => tag::NULL,
-                Some(value) => {
-                    out.push(value.into());
-                    tag::BOOLEAN
-                }
-                None if value.is_string() => match value.as_string() {
-                    Some(text) => write_string(name, &text, out),
-                    None => return unwritable("an unpaired surrogate"),
-                },
-                None => write_number(value.text(), out)?,
-            }
-        }
-    };
-    out[offset] = kind;
-    Ok(())
-}
-
-fn write_string(name: &str, text: &str, out: &mut Vec<u8>) -> u8 {
-    let bytes = name.ends_with(BASE64_SUFFIX).then(|| STANDARD.decode(text));
-    let offset = out.len();
-    out.extend([0; 4]);
-    match bytes {
-        Some(Ok(bytes)) => {
-            out.push(tag::GENERIC);
-            out.extend_from_slice(&bytes);
-            put_length(out, offset, bytes.len());
-            tag::BINARY
+            Ok(array.into())
         }
         _ => {
-            out.extend_from_slice(text.as_bytes());
-            out.push(0);
-            put_length(out, offset, text.len() + 1);
-            tag::STRING
+            let value = scanner.value()?;
+            match value.as_bool() {
+                _ if value.is_null() => Ok(RawBson::Null),
+                Some(value) => Ok(value.into()),
+                None if value.is_string() => match value.as_string() {
+                    Some(text) => Ok(string(name, text.into_owned())),
+                    None => Err(unwritable("an unpaired surrogate")),
+                },
+                None => number(value.text()),
+            }
         }
     }
 }
 
-fn write_number(text: &str, out: &mut Vec<u8>) -> Result<u8, Fault> {
+fn string(name: &str, text: String) -> RawBson {
+    let subtype = BinarySubtype::Generic;
+    match name
+        .ends_with(BASE64_SUFFIX)
+        .then(|| STANDARD.decode(&text))
+    {
+        Some(Ok(bytes)) => bson::Binary { subtype, bytes }.into(),
+        _ => text.into(),
+    }
+}
+
+fn number(text: &str) -> Result<RawBson, Fault> {
     if text.contains(['.', 'e', 'E']) {
-        let number: f64 = text.parse().expect("every JSON number parses as f64");
-        if !number.is_finite() {
-            return unwritable("a number outside the range of a double");
-        }
-        out.extend(number.to_le_bytes());
-        return Ok(tag::DOUBLE);
+        let number = text.parse().ok().filter(|it: &f64| it.is_finite());
+        let number = number.ok_or(unwritable("a number outside the range of a double"))?;
+        return Ok(number.into());
     }
-    let Ok(number) = text.parse::<i64>() else {
-        return unwritable("a whole number of more than 64 bits");
-    };
-    match i32::try_from(number) {
-        Ok(number) => {
-            out.extend(number.to_le_bytes());
-            Ok(tag::INT32)
-        }
-        Err(_) => {
-            out.extend(number.to_le_bytes());
-            Ok(tag::INT64)
-        }
-    }
+    let number = text.parse::<i64>();
+    let number = number.map_err(|_| unwritable("a whole number of more than 64 bits"))?;
+    Ok(i32::try_from(number).map_or(number.into(), RawBson::from))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ::bson::raw::cstr;
-    use ::bson::spec::BinarySubtype;
-    use ::bson::{Binary, Bson, DateTime, Decimal128, Document, Regex, Timestamp, doc};
+    use bson::raw::cstr;
+    use bson::{Binary, Bson, DateTime, Decimal128, Document, Regex, Timestamp, doc};
     use proptest::prelude::*;
 
     fn json_of(document: &Document) -> Result<String, Fault> {
@@ -357,9 +302,6 @@ mod tests {
             let text = format!("{{\"result\":{value}}}");
             let document = from_json(&text).unwrap();
             prop_assert_eq!(String::from_utf8(to_json(&document).unwrap()).unwrap(), text);
-            // The `bson` crate accepts the document and encodes it to the same bytes.
-            let read = Document::from_reader(document.as_slice()).unwrap();
-            prop_assert_eq!(read.to_vec().unwrap(), document);
         }
 
         #[test]
