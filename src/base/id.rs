@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
+use hex::FromHex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -63,11 +64,7 @@ impl Id {
     /// Writes the text form into `buffer`. Replies list hundreds of ids, and formatting each byte
     /// separately would dominate their time.
     fn digits<'b>(&self, buffer: &'b mut [u8; 2 * Id::BYTES]) -> &'b str {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        for (pair, byte) in buffer.as_chunks_mut::<2>().0.iter_mut().zip(self.0) {
-            pair[0] = DIGITS[usize::from(byte >> 4)];
-            pair[1] = DIGITS[usize::from(byte & 15)];
-        }
+        hex::encode_to_slice(self.0, buffer).expect("the buffer has two digits for each byte");
         std::str::from_utf8(buffer).expect("hex digits are ASCII")
     }
 
@@ -172,46 +169,15 @@ pub struct ParseIdError {
     bad: Option<char>,
 }
 
-/// Marks a byte that is not a hex digit in `VALUES`.
-const NO_DIGIT: u8 = 0xff;
-
-/// Maps each byte to its value as a hex digit of either case.
-const VALUES: [u8; 256] = {
-    let mut table = [NO_DIGIT; 256];
-    let mut value = 0;
-    while value < 16 {
-        table[b"0123456789abcdef"[value] as usize] = value as u8;
-        table[b"0123456789ABCDEF"[value] as usize] = value as u8;
-        value += 1;
-    }
-    table
-};
-
-fn value_of(digit: u8) -> u8 {
-    VALUES[usize::from(digit)]
-}
-
 impl FromStr for Id {
     type Err = ParseIdError;
 
     /// Parses 64 hex digits of either case.
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        let refused = || ParseIdError {
+        FromHex::from_hex(text).map(Id).map_err(|_| ParseIdError {
             got_length: text.chars().count(),
             bad: text.chars().find(|c| !c.is_ascii_hexdigit()),
-        };
-        if text.len() != 2 * Id::BYTES {
-            return Err(refused());
-        }
-        let mut bytes = [0; Id::BYTES];
-        for (byte, &[high, low]) in bytes.iter_mut().zip(text.as_bytes().as_chunks().0) {
-            let (high, low) = (value_of(high), value_of(low));
-            *byte = high << 4 | low;
-            if high == NO_DIGIT || low == NO_DIGIT {
-                return Err(refused());
-            }
-        }
-        Ok(Id(bytes))
+        })
     }
 }
 

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cipher, ContentId, Domain, Name, Tag, Unauthentic};
 use roundel_base::object::{BLOCK_BYTES, Checksum, Metadata};
-use roundel_security::hex;
 
 /// The pages of a root. Four million files need about 8,600.
 pub const PAGES_MAX: usize = 9_500;
@@ -37,8 +36,8 @@ impl Entry {
     /// Returns the entity tag that the file has at the source.
     pub fn etag(&self) -> String {
         match self.parts.len() {
-            0 => hex::encode(&self.md5),
-            count => format!("{}-{count}", hex::encode(&self.md5)),
+            0 => hex::encode(self.md5),
+            count => format!("{}-{count}", hex::encode(self.md5)),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use aead_stream::StreamPrimitive;
+use hex::FromHex;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -10,8 +11,8 @@ use crate::ContentId;
 use crate::id::start_of;
 use crate::stream::{aead, stream};
 use roundel_base::id::Id;
+use roundel_security::hkdf;
 use roundel_security::hmac::{MacKey, equal};
-use roundel_security::{hex, hkdf};
 
 /// Bytes of an encoded [`KeyFile`].
 pub const KEY_FILE_BYTES_MAX: usize = 256;
@@ -36,7 +37,9 @@ impl CopyKey {
             'l' | 'i' => '1',
             digit => digit,
         });
-        hex::decode(&Zeroizing::new(String::from_iter(digits))).map(CopyKey)
+        FromHex::from_hex(Zeroizing::new(String::from_iter(digits)))
+            .ok()
+            .map(CopyKey)
     }
 
     pub(crate) fn derive(&self, purpose: &str) -> Zeroizing<[u8; 32]> {

@@ -3,8 +3,9 @@
 
 use std::fmt;
 
+use hex::FromHex;
+
 use crate::{ContentId, Tag};
-use roundel_security::hex;
 
 /// The folder of all encrypted objects in the keeper's bucket.
 pub const FOLDER: &str = ".encrypted/";
@@ -39,7 +40,9 @@ impl Name {
             return None;
         }
         let (stem, id) = rest.split_once('.')?;
-        let (id, tag) = (ContentId(hex::decode(id)?), |it| hex::decode(it).map(Tag));
+        let (id, tag) = (ContentId(FromHex::from_hex(id).ok()?), |it| {
+            FromHex::from_hex(it).ok().map(Tag)
+        });
         Some(match stem.split_once('/') {
             None if stem == "key" => Name::Key(id),
             None if stem == "root" => Name::Root(id),

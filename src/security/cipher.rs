@@ -119,7 +119,6 @@ pub fn has_aes_instructions() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hex;
 
     const BOTH: [Algorithm; 2] = [Algorithm::Aes256Gcm, Algorithm::ChaCha20Poly1305];
 
@@ -134,8 +133,8 @@ mod tests {
     fn aes_gcm_matches_the_published_vector() {
         let mut message = [0; 16];
         let tag = Cipher::new(Algorithm::Aes256Gcm, [0; 32]).encrypt(&[], &mut message);
-        assert_eq!(hex::encode(&message), "cea7403d4d606b6e074ec5d3baf39d18");
-        assert_eq!(hex::encode(&tag), "d0d1c8a799996bf0265b98b5d48ab919");
+        assert_eq!(hex::encode(message), "cea7403d4d606b6e074ec5d3baf39d18");
+        assert_eq!(hex::encode(tag), "d0d1c8a799996bf0265b98b5d48ab919");
     }
 
     #[test]

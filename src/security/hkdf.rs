@@ -35,7 +35,6 @@ pub fn expand(secret: &[u8], salt: &[u8], info: &[&[u8]], out: &mut [u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hex;
 
     fn check(secret: &[u8], salt: &[u8], info: &[u8], expected: &str) {
         let mut out = vec![0; expected.len() / 2];

@@ -53,7 +53,6 @@ pub fn equal(a: &[u8], b: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hex;
 
     /// RFC 4231 §4.2 to §4.8 (key, data, HMAC-SHA-256); case 5 is truncated to 128 bits there.
     #[test]
@@ -99,7 +98,7 @@ mod tests {
             ),
         ];
         for (case, (key, data, expected)) in vectors.into_iter().enumerate() {
-            let tag = hex::encode(&MacKey::new(&key).tag(&[&data]));
+            let tag = hex::encode(MacKey::new(&key).tag(&[&data]));
             assert!(tag.starts_with(expected), "case {}: {tag}", case + 1);
         }
     }

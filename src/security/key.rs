@@ -9,11 +9,12 @@
 
 use std::fmt;
 
+use hex::FromHex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroize;
 
-use super::{hex, hmac};
+use super::hmac;
 
 /// The length of a cluster key.
 pub const KEY_BYTES: usize = 32;
@@ -127,7 +128,11 @@ impl ClusterKey {
     /// Returns the line of a `cluster.key` file, including its newline: `roundel-key-1 <epoch> <64
     /// hex>`.
     pub fn to_text(&self) -> String {
-        format!("{KEY_MARK} {} {}\n", self.epoch, hex::encode(&self.secret))
+        format!(
+            "{KEY_MARK} {} {}\n",
+            self.epoch,
+            hex::encode(self.secret.as_slice())
+        )
     }
 
     /// Parses a `cluster.key` file: one line as [`ClusterKey::to_text`] writes it. Blank lines and
@@ -157,7 +162,7 @@ impl ClusterKey {
 
     fn from_words<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Self> {
         let epoch = words.next()?.parse().ok()?;
-        let secret = hex::decode(words.next()?)?;
+        let secret = FromHex::from_hex(words.next()?).ok()?;
         Some(ClusterKey::new(epoch, secret))
     }
 }
@@ -210,7 +215,7 @@ impl Keyring {
 
 impl fmt::Display for Kid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -224,7 +229,7 @@ impl std::str::FromStr for Kid {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        hex::decode(text).map(Kid).ok_or(())
+        FromHex::from_hex(text).ok().map(Kid).ok_or(())
     }
 }
 

@@ -2,7 +2,6 @@
 //! particular library.
 
 pub mod cipher;
-pub mod hex;
 pub mod hkdf;
 pub mod hmac;
 pub mod identity;

@@ -118,12 +118,12 @@ fn counter_nonce(nonce: u64) -> Nonce {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hex;
+    use hex::FromHex;
 
     /// RFC 7748 §6.1.
     #[test]
     fn rfc_7748_vector_holds() {
-        let read = |text: &str| hex::decode::<32>(text).unwrap();
+        let read = |text: &str| <[u8; 32]>::from_hex(text).unwrap();
         let bob = Secret::new(read(
             "5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb",
         ));

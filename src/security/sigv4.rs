@@ -7,7 +7,6 @@
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use crate::hex;
 use crate::hmac::{MacKey, Tag, equal};
 
 /// The SHA-256 of no bytes, in hex.
@@ -35,7 +34,7 @@ impl Signer {
 
     /// Returns the signature of a canonical request, in hex.
     pub fn sign(&self, canonical_request: &str) -> String {
-        hex::encode(&self.tag("", "", &Sha256::digest(canonical_request)))
+        hex::encode(self.tag("", "", &Sha256::digest(canonical_request)))
     }
 
     /// Verifies the signature of a canonical request. Returns the chain that the signatures of its
@@ -77,7 +76,7 @@ impl Chain {
     pub fn sign_chunk(&mut self) -> &str {
         let hash = std::mem::take(&mut self.chunk).finalize();
         let lines = format!("{}\n{EMPTY_HASH}\n", self.previous);
-        self.previous = hex::encode(&self.signer.tag("-PAYLOAD", &lines, &hash));
+        self.previous = hex::encode(self.signer.tag("-PAYLOAD", &lines, &hash));
         &self.previous
     }
 
@@ -91,8 +90,7 @@ impl Chain {
     pub fn sign_trailer(&self, canonical: &str) -> String {
         let lines = format!("{}\n", self.previous);
         hex::encode(
-            &self
-                .signer
+            self.signer
                 .tag("-TRAILER", &lines, &Sha256::digest(canonical)),
         )
     }

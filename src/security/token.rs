@@ -23,8 +23,8 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use hex::FromHex;
 
-use super::hex;
 use super::hmac::{MacKey, TAG_BYTES, Tag};
 use super::key::{ClusterKey, Keyring, Kid};
 use roundel_base::access::Scope;
@@ -161,12 +161,12 @@ impl Token {
         let token = Token::parse(text)?;
         let tag = mac_key(keyring.find(&token.kid)?).tag(&[&token.claim()]);
         let proof = MacKey::new(&tag).tag(&[PROOF_DOMAIN, board.as_bytes()]);
-        Some(hex::encode(&proof))
+        Some(hex::encode(proof))
     }
 
     /// Returns whether a board with this id has made `proof` for the token.
     pub fn is_proved(text: &str, board: &Id, proof: &str) -> bool {
-        let both = Token::parse(text).zip(hex::decode::<TAG_BYTES>(proof));
+        let both = Token::parse(text).zip(<[u8; TAG_BYTES]>::from_hex(proof).ok());
         both.is_some_and(|(token, proof)| {
             MacKey::new(&token.tag).verify(&[PROOF_DOMAIN, board.as_bytes()], &proof)
         })
@@ -192,7 +192,7 @@ impl Token {
 
     /// Returns the token's id in hex.
     pub fn id(&self) -> String {
-        hex::encode(&self.id)
+        hex::encode(self.id)
     }
 
     fn claim(&self) -> [u8; CLAIM_BYTES] {

@@ -259,7 +259,9 @@ impl Signed {
         if !(1..=ROOT_BYTES_MAX).contains(&update.length) {
             return Err(UpdateError::Line("length"));
         }
-        let signature = unhex(value("signature")?).ok_or(UpdateError::Line("signature"))?;
+        let signature = (hex::decode(value("signature")?).ok())
+            .filter(|it| (1..=SIGNATURE_BYTES_MAX).contains(&it.len()))
+            .ok_or(UpdateError::Line("signature"))?;
         if lines.next() != Some("") || lines.next().is_some() {
             return Err(UpdateError::Trailing);
         }
@@ -275,8 +277,7 @@ impl Signed {
     pub fn emit(&self) -> Vec<u8> {
         let mut text = self.update.emit().into_bytes();
         text.extend(b"signature=");
-        let digits = self.signature.iter().map(|byte| format!("{byte:02x}"));
-        text.extend(digits.collect::<String>().into_bytes());
+        text.extend(hex::encode(&self.signature).into_bytes());
         text.push(b'\n');
         text.resize(HEAD_BYTES, 0);
         text
@@ -308,15 +309,6 @@ fn parse_store_formats(text: &str) -> Result<(u32, u32), UpdateError> {
     let pair: Option<(u32, u32)> = text.split_once('-').and_then(read);
     pair.filter(|(oldest, newest)| oldest <= newest)
         .ok_or(UpdateError::Line("store"))
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    if text.is_empty() || !text.len().is_multiple_of(2) || text.len() > 2 * SIGNATURE_BYTES_MAX {
-        return None;
-    }
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let pair = |&[high, low]: &[u8; 2]| Some((digit(high)? << 4 | digit(low)?) as u8);
-    text.as_bytes().as_chunks().0.iter().map(pair).collect()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
-use roundel::security::hex;
+use hex::FromHex;
 use roundel::security::key::ClusterKey;
 use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Sent};
@@ -302,7 +302,10 @@ fn datagram(at: SocketAddr, fields: &str, body: &str) -> Vec<u8> {
 fn session(at: SocketAddr) -> ClientSession {
     let printed: Value = Client::new(at, DEADLINE).get("/rnd1").unwrap().json();
     let member = |name: &str| printed[name].as_str().expect("a challenge has it");
-    let (board, nonce) = (hex::decode(member("to")), hex::decode(member("nonce")));
+    let (board, nonce) = (
+        FromHex::from_hex(member("to")).ok(),
+        FromHex::from_hex(member("nonce")).ok(),
+    );
     ClientSession::new(
         &key(),
         board.expect("an id"),

@@ -19,7 +19,6 @@ use roundel_base::item::{Key, Value};
 use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
-use roundel_security::hex;
 use roundel_security::key::Kid;
 
 use crate::SECOND;
@@ -62,7 +61,7 @@ pub fn seeded_world(seed: u64) -> (World, Rng) {
 pub fn seeded_world_of(seed: u64, boards: usize) -> (World, Rng) {
     let lines = include_str!("../sim/identity.txt").lines().cycle();
     let lines = lines.skip(seed as usize % 48).take(boards + STEPS);
-    let mut keys = Vec::from_iter(lines.map(|it| hex::decode::<138>(it).unwrap().to_vec()));
+    let mut keys = Vec::from_iter(lines.map(|it| hex::decode(it).unwrap().to_vec()));
     let spare_identities = keys.split_off(boards);
     let mut world = World::with_keys(&keys);
     (world.key, world.spare_identities) = (None, spare_identities);

@@ -17,7 +17,6 @@ use roundel_base::call::Call;
 use roundel_base::pair::META_LOCKED_OUT;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_proto::keyring::StoredKeyring;
-use roundel_security::hex;
 use roundel_security::key::{ClusterKey, Kid};
 
 use crate::SECOND;
@@ -48,9 +47,7 @@ impl Home {
         let count = 2 + seed as usize % 2;
         let lines = include_str!("../sim/identity.txt").lines().cycle();
         let lines = lines.skip(seed as usize % 47).take(count);
-        let mut world = World::with_keys(&Vec::from_iter(
-            lines.map(|it| hex::decode::<138>(it).unwrap()),
-        ));
+        let mut world = World::with_keys(&Vec::from_iter(lines.map(|it| hex::decode(it).unwrap())));
         let mut rng = seeded([10; 32], seed);
         for node in &mut world.nodes {
             node.incarnation = rng.random_range(0..1 << 32);

@@ -17,7 +17,6 @@ use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::store::META_RAISED;
 use roundel_base::time::Time;
-use roundel_security::hex;
 use roundel_service::http::caller::Keys;
 use roundel_service::method::Table;
 use roundel_service::{Backend, BoardHandle, Service, notify};
@@ -163,7 +162,7 @@ pub async fn add_ring(size: usize) -> usize {
     let number = with(|it| {
         let draw = |_| {
             let index = it.rng.random_range(0..it.identities.len());
-            hex::decode::<138>(it.identities.swap_remove(index)).unwrap()
+            hex::decode(it.identities.swap_remove(index)).unwrap()
         };
         let mut ring = driver::World::with_keys(&Vec::from_iter((0..size).map(draw)));
         ring.now = now();

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use hex::FromHex;
 use hyper::header::HeaderValue;
 use serde::Deserialize;
 
@@ -16,7 +17,6 @@ use super::tls::Tls;
 use crate::failure::Failure;
 use roundel_base::id::Id;
 use roundel_node::key_file::read_key;
-use roundel_security::hex;
 use roundel_security::key::ClusterKey;
 use roundel_security::rnd1::client::{ClientSession, Received, Sent};
 use roundel_security::rnd1::{CHALLENGE_BYTES, Carriage};
@@ -137,7 +137,7 @@ impl Session {
     pub fn begin(key: &ClusterKey, challenge: &[u8]) -> Result<Self, ChallengeError> {
         let challenge: Challenge =
             serde_json::from_slice(challenge).map_err(|_| ChallengeError::Form)?;
-        let nonce = hex::decode::<CHALLENGE_BYTES>(&challenge.nonce);
+        let nonce = <[u8; CHALLENGE_BYTES]>::from_hex(&challenge.nonce).ok();
         let nonce = nonce.ok_or(ChallengeError::Form)?;
         challenge.kid.ok_or(ChallengeError::Keyless)?;
         let mut client_nonce = [0; 16];

@@ -6,7 +6,6 @@ use md5::{Digest, Md5};
 
 use super::session::Stat;
 use roundel_base::object::PARTS_MAX;
-use roundel_security::hex;
 
 /// Compares content with the entity tag of a stored file.
 pub(super) struct EtagCheck {
@@ -54,8 +53,8 @@ impl EtagCheck {
     pub(super) fn matches(mut self) -> bool {
         self.update(&[]);
         match self.expected.split_once('-') {
-            Some((digest, _)) => digest == hex::encode(&self.parts.finalize()),
-            None => self.expected == hex::encode(&self.part.finalize()),
+            Some((digest, _)) => digest == hex::encode(self.parts.finalize()),
+            None => self.expected == hex::encode(self.part.finalize()),
         }
     }
 }

@@ -12,7 +12,6 @@ use tokio::sync::mpsc;
 
 use super::etag::EtagCheck;
 use super::session::Stat;
-use roundel_security::hex;
 
 /// Bytes that are read at a time.
 const PIECE_BYTES: usize = 256 * 1_024;
@@ -176,7 +175,7 @@ impl Source {
         while let Some(piece) = self.next().await? {
             md5.update(&piece);
         }
-        Ok(hex::encode(&md5.finalize()))
+        Ok(hex::encode(md5.finalize()))
     }
 
     /// Returns whether the data equals a stored file. A long pipe is never equal.

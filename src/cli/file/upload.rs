@@ -16,7 +16,6 @@ use crate::client::rpc::RequestBody;
 use crate::failure::{Failure, Kind};
 use roundel_base::mtime;
 use roundel_base::object::ObjectName;
-use roundel_security::hex;
 
 /// A larger body waits for `100 Continue`. A board does not drain it after a refusal, and closing
 /// the connection could discard the reason.
@@ -89,7 +88,7 @@ async fn put(
         error = feed => return Err(error.map_or_else(|| session.stalled(), unreadable)),
     };
     let etag = response.headers().get(ETAG).and_then(|it| it.to_str().ok());
-    let is_intact = etag.map(|it| it.trim_matches('"')) == Some(&hex::encode(&md5.finalize()));
+    let is_intact = etag.map(|it| it.trim_matches('"')) == Some(&hex::encode(md5.finalize()));
     read_short(response).await;
     match is_intact {
         true => Ok(()),

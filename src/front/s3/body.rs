@@ -9,7 +9,6 @@ use tokio::sync::oneshot;
 
 use roundel_base::object::{BucketName, Checksum, ChecksumAlgorithm, Object, ObjectName};
 use roundel_proto::object::ObjectError;
-use roundel_security::hex;
 use roundel_security::sigv4::Chain;
 use roundel_service::file::checksum::Sums;
 use roundel_service::file::{FileError, UploadPlan, Uploaded};

@@ -5,7 +5,6 @@ use roundel_base::object::{
 };
 use roundel_base::site::LEFT_OUT_FIELD;
 use roundel_proto::object::{Assembly, Completion, ObjectError};
-use roundel_security::hex;
 use roundel_service::file::Uploaded;
 use roundel_service::file::checksum::Sums;
 use roundel_service::stream::StreamAnswer;

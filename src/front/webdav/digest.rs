@@ -8,7 +8,6 @@ use std::net::IpAddr;
 
 use md5::{Digest as _, Md5};
 
-use roundel_security::hex;
 use roundel_security::hmac::{self, MacKey};
 use roundel_security::window::Window;
 
@@ -40,7 +39,7 @@ pub(crate) struct Nonces {
 }
 
 fn md5(parts: &[&str]) -> String {
-    hex::encode(&Md5::digest(parts.join(":")))
+    hex::encode(Md5::digest(parts.join(":")))
 }
 
 impl Nonces {

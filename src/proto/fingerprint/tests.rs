@@ -165,7 +165,7 @@ fn hashes_match_the_documented_formulas() {
     // Computed by Python's hashlib from the formulas.
     let (a, b) = (Id::from_bytes([1; 32]), Id::from_bytes([2; 32]));
     let set = set_digest(&[a, b]);
-    let hex = roundel_security::hex::encode;
+    let hex = hex::encode;
     assert_eq!(
         hex(&set),
         "7d6b3e38259b5ab55390d93c9ccc16d66c6ec82495a8207d6b05fb0438c29a31"

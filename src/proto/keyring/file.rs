@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
 
+use hex::FromHex;
 use zeroize::Zeroizing;
 
 use super::Guard;
@@ -30,7 +31,6 @@ use super::lineage::{KeySignature, Lineage};
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
 use roundel_base::limit;
-use roundel_security::hex;
 use roundel_security::key::{ClusterKey, EarlierKey, Keyring};
 
 const MARK: &str = "roundel-keyring-1";
@@ -196,7 +196,7 @@ impl StoredKeyring {
             };
             let (epoch, secret) = rest.split_once(' ').ok_or(damaged)?;
             let epoch = epoch.parse().map_err(|_| damaged)?;
-            let secret = hex::decode(secret).ok_or(damaged)?;
+            let secret = FromHex::from_hex(secret).ok().ok_or(damaged)?;
             *slot = Some(ClusterKey::new(epoch, secret));
         }
         let earlier = text
@@ -253,11 +253,11 @@ fn read_lineage(lineage: &mut Lineage, rest: &str) -> Option<()> {
     match words[..] {
         ["yes" | "no"] => {}
         ["drawn", kid, public_key, signature] => lineage.drawn.push(KeySignature {
-            kid: hex::decode(kid)?,
-            public_key: hex::decode_all(public_key)?,
-            signature: hex::decode_all(signature)?,
+            kid: FromHex::from_hex(kid).ok()?,
+            public_key: hex::decode(public_key).ok()?,
+            signature: hex::decode(signature).ok()?,
         }),
-        ["past", digest] => lineage.past.push(hex::decode(digest)?),
+        ["past", digest] => lineage.past.push(FromHex::from_hex(digest).ok()?),
         ["known"] => lineage.known = Some(BTreeSet::new()),
         ["known", board] => {
             lineage.known.as_mut()?.insert(board.parse().ok()?);

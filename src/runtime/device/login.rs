@@ -7,7 +7,6 @@ use base64::engine::general_purpose::STANDARD;
 use md5::Md5;
 use sha2::{Digest as _, Sha256};
 
-use roundel_security::hex;
 use roundel_service::program::Device;
 use roundel_wire::device::challenge::{Algorithm, Digest};
 use roundel_wire::device::request::Request;
@@ -52,15 +51,15 @@ impl<'a> Login<'a> {
         let mut random = [0; 16];
         getrandom::fill(&mut random)
             .map_err(|error| DeviceError::Unusable(format!("cannot generate a nonce: {error}")))?;
-        Ok(self.digest_with(nonce, request, &hex::encode(&random)))
+        Ok(self.digest_with(nonce, request, &hex::encode(random)))
     }
 
     fn digest_with(&self, nonce: &Nonce, request: &Request, cnonce: &str) -> Proof {
         let count = format!("{:08x}", nonce.count.fetch_add(1, Ordering::Relaxed));
         let challenge = &nonce.challenge;
         let hash = |parts: &[&str]| match challenge.algorithm {
-            Algorithm::Md5 => hex::encode(&Md5::digest(parts.join(":"))),
-            Algorithm::Sha256 => hex::encode(&Sha256::digest(parts.join(":"))),
+            Algorithm::Md5 => hex::encode(Md5::digest(parts.join(":"))),
+            Algorithm::Sha256 => hex::encode(Sha256::digest(parts.join(":"))),
         };
         let mut key = hash(&[self.user, &challenge.realm, self.password]);
         if challenge.is_session {

@@ -46,9 +46,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use hex::FromHex;
 use sha2::{Digest, Sha256};
 
-use super::hex;
 use super::hkdf;
 use super::hmac::{MacKey, TAG_BYTES, Tag};
 use super::key::{ClusterKey, Kid};
@@ -294,7 +294,7 @@ impl Credentials {
             session: fields.bytes("from=")?,
             boot: fields.number("boot=")?,
             seq: fields.number("seq=")?,
-            mac: fields.bytes::<TAG_BYTES>("mac=")?,
+            mac: fields.bytes::<[u8; TAG_BYTES]>("mac=")?,
         };
         fields.end()?;
         Ok(credentials)
@@ -303,7 +303,7 @@ impl Credentials {
 
 impl fmt::Display for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (session, mac) = (hex::encode(&self.session), hex::encode(&self.mac));
+        let (session, mac) = (hex::encode(self.session), hex::encode(self.mac));
         let Credentials { kid, boot, seq, .. } = self;
         write!(
             f,
@@ -330,7 +330,7 @@ impl Proof {
         let mut fields = FieldReader::new(text)?;
         let proof = Proof {
             seq: fields.number("seq=")?,
-            mac: fields.bytes::<TAG_BYTES>("mac=")?,
+            mac: fields.bytes::<[u8; TAG_BYTES]>("mac=")?,
         };
         fields.end()?;
         Ok(proof)
@@ -339,12 +339,7 @@ impl Proof {
 
 impl fmt::Display for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{SCHEME} seq={},mac={}",
-            self.seq,
-            hex::encode(&self.mac)
-        )
+        write!(f, "{SCHEME} seq={},mac={}", self.seq, hex::encode(self.mac))
     }
 }
 
@@ -364,13 +359,13 @@ impl<'a> FieldReader<'a> {
         field.ok_or(Malformed)
     }
 
-    fn bytes<const N: usize>(&mut self, name: &str) -> Result<[u8; N], Malformed> {
+    fn bytes<T: FromHex>(&mut self, name: &str) -> Result<T, Malformed> {
         let text = self.next(name)?;
         // Refuse upper case, so that each value has exactly one encoding.
         if text.bytes().any(|byte| byte.is_ascii_uppercase()) {
             return Err(Malformed);
         }
-        hex::decode(text).ok_or(Malformed)
+        T::from_hex(text).map_err(|_| Malformed)
     }
 
     fn number(&mut self, name: &str) -> Result<u64, Malformed> {

@@ -50,8 +50,8 @@ fn vectors() -> Vec<(PathBuf, Vector)> {
 
 /// Returns the two raw session keys in hex.
 fn session_keys(key: &ClusterKey, vector: &Vector) -> [String; 2] {
-    let session: Party = hex::decode(&vector.session).unwrap();
-    let board: Party = hex::decode(&vector.board).unwrap();
+    let session: Party = FromHex::from_hex(&vector.session).unwrap();
+    let board: Party = FromHex::from_hex(&vector.board).unwrap();
     ["request", "answer"].map(|direction| {
         let info: [&[u8]; 4] = [
             b"roundel rnd1",
@@ -59,7 +59,7 @@ fn session_keys(key: &ClusterKey, vector: &Vector) -> [String; 2] {
             &vector.boot.to_be_bytes(),
             direction.as_bytes(),
         ];
-        hex::encode(&hkdf::derive(key.secret(), &session, &info))
+        hex::encode(hkdf::derive(key.secret(), &session, &info))
     })
 }
 
@@ -69,7 +69,7 @@ fn the_vectors_hold() {
     assert!(vectors.len() >= 5, "there are vectors");
     for (path, vector) in vectors {
         let name = path.display();
-        let key = ClusterKey::new(0, hex::decode(&vector.key).unwrap());
+        let key = ClusterKey::new(0, FromHex::from_hex(&vector.key).unwrap());
         assert_eq!(key.kid().to_string(), vector.kid, "{name}");
         let [request_key, answer_key] = session_keys(&key, &vector);
         let body = vector.body.as_bytes();
@@ -87,8 +87,8 @@ fn the_vectors_hold() {
                 other => panic!("{name}: {other}"),
             },
             kid: key.kid(),
-            session: hex::decode(&vector.session).unwrap(),
-            board: hex::decode(&vector.board).unwrap(),
+            session: FromHex::from_hex(&vector.session).unwrap(),
+            board: FromHex::from_hex(&vector.board).unwrap(),
             boot: vector.boot,
             seq: vector.seq,
             method: &vector.method,
@@ -100,14 +100,14 @@ fn the_vectors_hold() {
         };
         let keys = SessionKeys::derive(&key, &canonical.session, &canonical.board, vector.boot);
         let mac = canonical.tag(&keys);
-        assert_eq!(hex::encode(&canonical.digest), vector.digest, "{name}");
-        assert_eq!(hex::encode(&canonical.bytes()), vector.canonical, "{name}");
+        assert_eq!(hex::encode(canonical.digest), vector.digest, "{name}");
+        assert_eq!(hex::encode(canonical.bytes()), vector.canonical, "{name}");
         assert_eq!(
             (request_key, answer_key),
             (vector.request_key, vector.answer_key),
             "{name}"
         );
-        assert_eq!(hex::encode(&mac), vector.mac, "{name}");
+        assert_eq!(hex::encode(mac), vector.mac, "{name}");
         let (kid, session, boot, seq) = (
             canonical.kid,
             canonical.session,

@@ -14,7 +14,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::object::{BucketName, Object, ObjectName};
-use roundel_security::hex;
 use roundel_security::hmac::{self, MacKey, Tag};
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::form;

@@ -176,7 +176,6 @@ impl Hasher {
 mod tests {
     use super::*;
     use ChecksumAlgorithm::{Crc32, Crc32c, Crc64Nvme, Sha1, Sha256};
-    use roundel_security::hex;
 
     #[test]
     fn checksums_match_the_published_check_values() {
@@ -191,7 +190,7 @@ mod tests {
             ),
         ];
         let sums = Sums::of(b"123456789", &expected.map(|it| it.0));
-        assert_eq!(hex::encode(&sums.md5), "25f9e794323b453885f5181f1b624d0b");
+        assert_eq!(hex::encode(sums.md5), "25f9e794323b453885f5181f1b624d0b");
         for (algorithm, digest) in expected {
             assert_eq!(hex::encode(&sums.get(algorithm).unwrap().digest), digest);
         }

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::call::{Call, Overview, Reply};
 use roundel_base::id::Id;
-use roundel_security::hex;
 
 use super::Health;
 use crate::Topic;
@@ -68,7 +67,7 @@ impl Health<'_> {
 
     /// Records a request with a listed token.
     pub(crate) fn note_token_use(&self, id: [u8; 8], is_refused: bool) {
-        *self.state().token_uses.entry(hex::encode(&id)).or_default() |= is_refused;
+        *self.state().token_uses.entry(hex::encode(id)).or_default() |= is_refused;
     }
 
     /// Answers a relayed request, if it is one of this module.

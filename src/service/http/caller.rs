@@ -431,7 +431,7 @@ impl Service {
             to: env.id,
             boot: env.boot,
             kid: kid.map(|kid| kid.to_string()),
-            nonce: roundel_security::hex::encode(&nonce),
+            nonce: hex::encode(nonce),
             needs_tls: self.is_locked_for(request, Caller::Member),
             token_proof: (request.target.split_once("?token="))
                 .and_then(|it| Token::prove(it.1, self.keys().keyring.as_ref()?, &env.id)),

@@ -6,7 +6,6 @@
 use roundel_base::access::Caller;
 use roundel_base::object::{BucketName, ChecksumAlgorithm, ObjectName};
 use roundel_proto::object::{Attributes, ObjectError};
-use roundel_security::hex;
 
 use super::file::{METHODS, Rejection, written};
 use crate::Service;

@@ -11,7 +11,6 @@ use roundel_base::call::{Call, Reply};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::keys::{CodeView, Digits, JoinRequestView, KeyName, KeyView};
-use roundel_security::hex;
 
 use super::ServiceMethod;
 use super::argument::Args;
@@ -361,7 +360,7 @@ fn rotation_result(env: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
 fn defined_before(env: &Environment, newest: &KeyName) -> Vec<String> {
     let program = env.program.borrow();
     let all = program.definitions();
-    let older = all.filter(|(_, it, _)| hex::encode(&it.author.key) != newest.kid);
+    let older = all.filter(|(_, it, _)| hex::encode(it.author.key) != newest.kid);
     let names = older.map(|(slot, ..)| slot.name.clone());
     names.filter(|it| !it.starts_with("token//")).collect()
 }

@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use roundel_base::program::{Definition, Slot};
 use roundel_script::BoxFuture;
-use roundel_security::hex;
 use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Code;
 

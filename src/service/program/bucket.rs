@@ -10,7 +10,6 @@ use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::limit;
 use roundel_base::object::{BucketName, FileCall};
 use roundel_base::sync::lock;
-use roundel_security::hex;
 use roundel_wire::jsonrpc::{Code, Json, Request, Response};
 
 use super::catalog::{PublicBucket, S3Key, StoredS3Key};

@@ -8,6 +8,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
+use hex::FromHex;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -17,7 +18,6 @@ use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::program::{Kind, Namespace, On, Program, Split};
 use roundel_proto::schedule::zone;
 use roundel_script::Realm;
-use roundel_security::hex;
 
 use crate::setting::{PublishedPrefix, Setting, Table};
 
@@ -427,7 +427,7 @@ impl Catalog {
             id, reach, name, ..
         }) = token
         {
-            let id = hex::decode(id.trim_start_matches(LIMITED));
+            let id = FromHex::from_hex(id.trim_start_matches(LIMITED)).ok();
             self.token_names.extend(id.map(|id| (id, name)));
             self.tokens.extend(id.map(|id| (id, reach.map(Arc::new))));
         }

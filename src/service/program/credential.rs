@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 
 use roundel_base::access::{Access, Caller, Scope};
 use roundel_proto::object::history::Author;
+use roundel_security::hkdf;
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_security::token::Token;
-use roundel_security::{hex, hkdf};
 use roundel_wire::jsonrpc::Code;
 
 use super::Reach;

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use roundel_base::id::Id;
 use roundel_base::program::{Kind, Program, Slot};
-use roundel_security::hex;
 
 use super::catalog::{Device, Hook, StoredS3Key, read};
 use super::define::slot;

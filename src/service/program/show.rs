@@ -42,7 +42,7 @@ impl Service {
                     "version": version.to_string(),
                     "board": definition.author.board.to_string(),
                     "by": by(definition.author.by),
-                    "key": roundel_security::hex::encode(&definition.author.key),
+                    "key": hex::encode(definition.author.key),
                     "duty": schedule.filter(|_| slot.shelf == Namespace::Named).map(schedule_row),
                     "last": self.scripts().log.last(&slot.name),
                 });

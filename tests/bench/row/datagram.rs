@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use roundel::cli::bench::load::{Kind, Operation};
-use roundel::security::hex;
 use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Received, Sent};
 use tokio::net::UdpSocket;
@@ -124,11 +123,11 @@ fn session(
     let malformed = || Fault::new(format!("{address} answers no challenge: {challenge}"));
     let board = challenge["to"]
         .as_str()
-        .and_then(hex::decode)
+        .and_then(|it| hex::FromHex::from_hex(it).ok())
         .ok_or_else(malformed)?;
     let nonce = challenge["nonce"]
         .as_str()
-        .and_then(hex::decode)
+        .and_then(|it| hex::FromHex::from_hex(it).ok())
         .ok_or_else(malformed)?;
     let boot = challenge["boot"].as_u64().ok_or_else(malformed)?;
     let mut client_nonce = [0; 16];

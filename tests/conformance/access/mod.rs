@@ -13,11 +13,11 @@ mod unauthenticated;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use hex::FromHex;
 use roundel::base::access::{Access, Scope};
 use roundel::base::call::Call;
 use roundel::base::endpoint::SocketAddr;
 use roundel::base::time::{Now, Time, WallTime};
-use roundel::security::hex;
 use roundel::security::key::{ClusterKey, Keyring};
 use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Received, Sent};
@@ -151,7 +151,10 @@ impl Client {
         assert_eq!(answer.status, 200);
         let body: Value = serde_json::from_slice(&answer.body).unwrap();
         let text = |name: &str| body[name].as_str().unwrap().to_owned();
-        let (board, challenge) = (hex::decode(&text("to")), hex::decode(&text("nonce")));
+        let (board, challenge) = (
+            FromHex::from_hex(text("to")).ok(),
+            FromHex::from_hex(text("nonce")).ok(),
+        );
         let boot = body["boot"].as_u64().unwrap();
         static CLIENTS: AtomicU64 = AtomicU64::new(0);
         let number = CLIENTS.fetch_add(1, Ordering::Relaxed).to_be_bytes();

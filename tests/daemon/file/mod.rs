@@ -7,7 +7,6 @@ mod refusal;
 mod s3;
 mod transfer;
 
-use roundel::security::hex;
 use serde_json::json;
 
 use connection::{BLOCK, Connection, content, expect, with_board};
@@ -197,7 +196,7 @@ fn chunk_is_stored_under_its_hash() {
 
         // Large content is hashed on another thread.
         let large = content(BLOCK + 70_000);
-        let hash = hex::encode(&roundel::security::rnd1::body_digest(&large));
+        let hash = hex::encode(roundel::security::rnd1::body_digest(&large));
         expect(board, 201, &format!("PUT /cas/chunks/{hash}"), &[], &large);
     });
 }

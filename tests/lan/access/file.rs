@@ -8,7 +8,6 @@ use std::sync::OnceLock;
 
 use roundel::base::access::Scope;
 use roundel::base::id::Id;
-use roundel::security::hex;
 use roundel::security::hmac::MacKey;
 use roundel_test_support::lab::node::Node;
 use serde_json::{Value, json};
@@ -248,7 +247,7 @@ impl Files {
         let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(&canonical));
         let secret = format!("AWS4{}", member("secret_key")).into_bytes();
         let sign = |key: Vec<u8>, part: &str| MacKey::new(&key).tag(&[part.as_bytes()]).to_vec();
-        let signature = hex::encode(&scope.split('/').chain([&*text]).fold(secret, sign));
+        let signature = hex::encode(scope.split('/').chain([&*text]).fold(secret, sign));
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={SIGNED}, Signature={signature}",
             member("access_key")

@@ -18,8 +18,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use hex::FromHex;
 use roundel::base::access::Scope;
-use roundel::security::hex;
 use roundel::security::key::ClusterKey;
 use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Sent};
@@ -209,9 +209,9 @@ impl<'a> Caller<'a> {
         };
         let session = ClientSession::new(
             &key(self.name),
-            hex::decode(&text("to")).expect("an id"),
+            FromHex::from_hex(text("to")).expect("an id"),
             challenge["boot"].as_u64().expect("a number"),
-            hex::decode(&text("nonce")).expect("a challenge"),
+            FromHex::from_hex(text("nonce")).expect("a challenge"),
             SESSIONS
                 .fetch_add(1, Ordering::Relaxed)
                 .to_be_bytes()

@@ -26,10 +26,9 @@ pub mod tree;
 use std::fmt;
 use std::marker::PhantomData;
 
+use hex::FromHex;
 use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use roundel_security::hex;
 
 /// The reason why bytes are not what they should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,7 +64,7 @@ impl Hash {
 
     /// Reads 64 hex digits.
     pub fn parse(text: &str) -> Option<Self> {
-        hex::decode(text).map(Hash)
+        FromHex::from_hex(text).ok().map(Hash)
     }
 
     /// Returns the first eight bytes.
@@ -76,7 +75,7 @@ impl Hash {
 
 impl fmt::Display for Hash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

@@ -2,9 +2,9 @@
 //! shown, and a definition that has the mask in their place keeps the stored ones.
 
 use base64::Engine;
+use hex::FromHex;
 
 use roundel_base::id::Id;
-use roundel_security::hex;
 
 use crate::Failure;
 use crate::program::Device;
@@ -125,7 +125,7 @@ fn read_pin(text: &str) -> Option<String> {
         return Some(fingerprint(&der.ok()?));
     }
     let digits = text.rsplit('=').next()?.to_lowercase().replace(':', "");
-    let bytes: [u8; 32] = hex::decode(digits.trim_start_matches("sha256"))?;
+    let bytes: [u8; 32] = FromHex::from_hex(digits.trim_start_matches("sha256")).ok()?;
     Some(with_colons(&bytes))
 }
 

@@ -23,7 +23,6 @@ use roundel_base::integrity::{Action, BoardData, Finding};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::{Content, Extent, FileCall, Object, Part, Stored, key};
 use roundel_base::version::Version;
-use roundel_security::hex;
 
 const SECOND: Duration = Duration::from_secs(1);
 const GRACE_TIME: Duration = Duration::from_secs(40);
@@ -32,9 +31,7 @@ fn identity(number: usize) -> Vec<u8> {
     let mut lines = include_str!("../../../../../tests/sim/identity.txt")
         .lines()
         .cycle();
-    hex::decode::<138>(lines.nth(number).unwrap())
-        .unwrap()
-        .to_vec()
+    hex::decode(lines.nth(number).unwrap()).unwrap().to_vec()
 }
 
 /// Starts a raised ring whose boards have the identities from `first` on.

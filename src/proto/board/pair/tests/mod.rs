@@ -22,7 +22,6 @@ use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::pair::{META_MANDATE, META_WRITTEN, MandateCause, PairState};
 use roundel_base::remark::Remark;
 use roundel_base::store::META_PROGRAM;
-use roundel_security::hex;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The true time is this far ahead of the world's, so that a guess can be behind it.
@@ -47,9 +46,7 @@ impl Home {
     fn new(seed: u64, has_history: bool) -> Self {
         let lines = include_str!("../../../../../tests/sim/identity.txt").lines();
         let keys = lines.cycle().skip(seed as usize % 37).take(3);
-        let mut world = World::with_keys(&Vec::from_iter(
-            keys.map(|it| hex::decode::<138>(it).unwrap()),
-        ));
+        let mut world = World::with_keys(&Vec::from_iter(keys.map(|it| hex::decode(it).unwrap())));
         (world.streams_stall, world.tombstone_age) = (true, SECOND * 20);
         (world.nodes.iter_mut()).for_each(|it| it.wall_ahead_ms = AHEAD_MS);
         let mut home = Home { world, tasks: 0 };
