@@ -3,13 +3,14 @@
 //! Source: RFC 3986 §2.1; the URL Standard §5 (`application/x-www-form-urlencoded`).
 
 use bytes::Bytes;
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 
+use crate::percent::{self, RESERVED};
 use roundel_base::item::Value;
 use roundel_base::limit;
 use roundel_base::text::without_mark;
 
 use crate::jsonrpc::{Fault, Json};
-use crate::percent;
 
 /// The maximum number of parameters in a query or a form.
 pub const PARAMETERS_MAX: usize = 16;
@@ -47,12 +48,24 @@ pub enum FormError {
 /// # Errors
 /// [`FormError::Escape`] or [`FormError::Encoding`].
 pub fn decode(text: &str) -> Result<String, FormError> {
-    decode_with_plus(text, b'+')
+    let bytes = percent::decode(text).ok_or(FormError::Escape)?;
+    String::from_utf8(bytes).map_err(|_| FormError::Encoding)
+}
+
+/// Like [`decode`], for a query or a form, in which a plus sign is a space.
+fn decode_parameter(text: &str) -> Result<String, FormError> {
+    decode(&text.replace('+', " "))
 }
 
 /// Percent-encodes everything except unreserved characters and slashes.
 pub fn encode(text: &str) -> String {
-    percent::escape(text, "-._~/")
+    const IN_PATH: &AsciiSet = &RESERVED.remove(b'/');
+    utf8_percent_encode(text, IN_PATH).collect()
+}
+
+/// Percent-encodes everything except unreserved characters.
+pub fn encode_parameter(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).collect()
 }
 
 /// Parses a query or a form into names and values, in order. A name without `=` has an empty value.
@@ -71,11 +84,11 @@ pub fn parameters_up_to(text: &str, max: usize) -> Result<Vec<(String, String)>,
             return Err(FormError::TooMany);
         }
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        let name = decode_with_plus(name, b' ')?;
+        let name = decode_parameter(name)?;
         if all.iter().any(|(known, _)| *known == name) {
             return Err(FormError::Repeated(name.chars().take(64).collect()));
         }
-        all.push((name, decode_with_plus(value, b' ')?));
+        all.push((name, decode_parameter(value)?));
     }
     Ok(all)
 }
@@ -134,11 +147,6 @@ fn storable(text: &str) -> Result<&str, Fault> {
         Json::parse(&format!("[[{json}]]"))?;
     }
     Ok(json)
-}
-
-fn decode_with_plus(text: &str, plus: u8) -> Result<String, FormError> {
-    let bytes = percent::decode(text, plus).map_err(|_| FormError::Escape)?;
-    String::from_utf8(bytes).map_err(|_| FormError::Encoding)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub mod httpu;
 pub mod jsonrpc;
 pub mod mdns;
 pub mod peer;
-pub mod percent;
+mod percent;
 pub mod relay;
 pub mod scpd;
 pub mod soap;

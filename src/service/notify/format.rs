@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -220,7 +221,7 @@ fn encode(
 /// Returns the header for the `USER:PASSWORD@` of a URL. ntfy sends no challenge.
 fn authorization(url: &str) -> Option<String> {
     let authority = url.split_once("://")?.1.split(['/', '?']).next()?;
-    let (Ok(pair) | Err(pair)) = roundel_wire::percent::decode(authority.rsplit_once('@')?.0, b'+');
+    let pair = Vec::from_iter(percent_decode_str(authority.rsplit_once('@')?.0));
     Some(format!("Basic {}", STANDARD.encode(pair)))
 }
 

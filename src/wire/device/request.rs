@@ -2,9 +2,12 @@
 //!
 //! Header names keep their order and their letter case, since small servers compare them exactly.
 
+use percent_encoding::{AsciiSet, utf8_percent_encode};
+
 use super::url::split_query;
 use super::{BODY_BYTES_MAX, is_token_byte};
-use crate::percent::escape;
+use crate::form::encode_parameter;
+use crate::percent::{RESERVED, completes_escape};
 
 /// Largest total size of the method, the target and the headers, in bytes.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;
@@ -148,13 +151,13 @@ pub fn target(
     if !path.is_empty() {
         target.truncate(listed.trim_end_matches('/').len());
         target.push('/');
-        target.push_str(&escape(path.trim_start_matches('/'), "/-._~!$&'()*+,;=:@%"));
+        target.push_str(&escape(path.trim_start_matches('/')));
     }
     let pairs = query.iter().map(|(name, value)| {
-        let (name, value) = (escape(name, "-._~"), escape(value, "-._~"));
+        let (name, value) = (encode_parameter(name), encode_parameter(value));
         format!("{name}={value}")
     });
-    let own_query = own_query.map(|query| escape(query, "/-._~!$&'()*+,;=:@%?"));
+    let own_query = own_query.map(escape);
     let listed_query = listed_query.map(str::to_owned).into_iter();
     let query: Vec<_> = listed_query.chain(own_query).chain(pairs).collect();
     if !query.is_empty() {
@@ -170,6 +173,25 @@ fn has_dot_segment(path: &str) -> bool {
     let path = path.replace("%2f", "/").replace("%5c", "/");
     path.split(['/', '\\', ';'])
         .any(|part| matches!(part, "." | ".."))
+}
+
+/// Percent-encodes what a target may not contain (RFC 3986 §3.4), and keeps existing escapes.
+fn escape(text: &str) -> String {
+    const ILLEGAL: AsciiSet = {
+        let (mut set, mut legal) = (RESERVED.remove(b'%'), b"/?!$&'()*+,;=:@".as_slice());
+        while let [first, rest @ ..] = legal {
+            (set, legal) = (set.remove(*first), rest);
+        }
+        set
+    };
+    let mut escaped = String::new();
+    for (index, piece) in text.split('%').enumerate() {
+        if index > 0 {
+            escaped += if completes_escape(piece) { "%" } else { "%25" };
+        }
+        escaped.extend(utf8_percent_encode(piece, &ILLEGAL));
+    }
+    escaped
 }
 
 #[cfg(test)]

@@ -1,6 +1,12 @@
 //! The URL of a device, and references relative to it. Source: RFC 3986 §3, §5.2.
+//!
+//! `http` reads only the host and the port. It would refuse queries that devices expect, such as
+//! `?cmd={"on":1}`, and passwords that are not ASCII.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
+
+use http::uri::Authority;
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 
 use crate::mdns::LABEL_BYTES_MAX;
 
@@ -51,15 +57,18 @@ impl Url {
         };
         let rest = checked_without_fragment(rest)?;
         let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        let (host, port) = split_host(authority.rsplit('@').next().unwrap_or_default())?;
-        let port = match port {
-            "" => default_port(secure),
-            digits if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                let port = digits.parse().ok().filter(|port| *port != 0);
-                port.ok_or(UrlError::Port)?
-            }
-            _ => return Err(UrlError::Port),
+        let authority = authority.rsplit('@').next().unwrap_or_default();
+        let authority = Authority::try_from(authority).map_err(|_| {
+            let host = authority.rsplit_once(':').and_then(|it| checked_host(it.0));
+            host.map_or(UrlError::Host, |_| UrlError::Port)
+        })?;
+        let host = checked_host(authority.host()).ok_or(UrlError::Host)?;
+        let port = match &authority.as_str()[authority.host().len()..] {
+            "" | ":" => Some(default_port(secure)),
+            rest if rest.starts_with(':') && !rest.contains('+') => authority.port_u16(),
+            _ => None,
         };
+        let port = port.filter(|it| *it != 0).ok_or(UrlError::Port)?;
         let slash = if path.starts_with('/') { "" } else { "/" };
         Ok(Url {
             secure,
@@ -148,27 +157,20 @@ fn checked_without_fragment(text: &str) -> Result<&str, UrlError> {
     }
 }
 
-/// Returns the host and the text of the port.
-fn split_host(authority: &str) -> Result<(String, &str), UrlError> {
+/// Returns a valid host, without its brackets.
+fn checked_host(host: &str) -> Option<String> {
     let is_label = |label: &str| {
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
         (1..=LABEL_BYTES_MAX).contains(&label.len()) && label.bytes().all(fits)
     };
-    let Some(bracketed) = authority.strip_prefix('[') else {
-        let (host, port) = authority.split_once(':').unwrap_or((authority, ""));
+    let Some(bracketed) = host.strip_prefix('[') else {
         let mut labels = host.strip_suffix('.').unwrap_or(host).split('.');
-        let host = labels.all(is_label).then(|| host.to_owned());
-        return Ok((host.ok_or(UrlError::Host)?, port));
+        return labels.all(is_label).then(|| host.to_owned());
     };
-    let (host, rest) = bracketed.split_once(']').ok_or(UrlError::Host)?;
-    let port = rest.strip_prefix(':').or(rest.is_empty().then_some(""));
     // RFC 6874 writes the zone after "%25"; people also write it after "%".
-    let host = host.replacen("%25", "%", 1);
+    let host = bracketed.strip_suffix(']')?.replacen("%25", "%", 1);
     let (address, zone) = host.split_once('%').unwrap_or((&host, "0"));
-    match address.parse::<Ipv6Addr>().is_ok() && zone.split('.').all(is_label) {
-        true => Ok((host, port.ok_or(UrlError::Port)?)),
-        false => Err(UrlError::Host),
-    }
+    (address.parse::<Ipv6Addr>().is_ok() && zone.split('.').all(is_label)).then_some(host)
 }
 
 /// Splits a target into its path and its query.
@@ -179,7 +181,7 @@ pub(super) fn split_query(text: &str) -> (&str, Option<&str>) {
 
 /// Percent-encodes what is not ASCII, and leaves the rest as its author wrote it.
 fn escape_non_ascii(text: &str) -> String {
-    crate::percent::encode(text, |byte, _| byte.is_ascii())
+    utf8_percent_encode(text, &AsciiSet::EMPTY).collect()
 }
 
 fn without_dot_segments(target: &str) -> String {
@@ -214,6 +216,12 @@ mod tests {
                 "/b%C3%BC",
             ),
             ("http://[fe80::1%25eth0]/", "fe80::1%eth0", "[fe80::1]", "/"),
+            (
+                r#"http://me:ü@lamp/?{"a":1}"#,
+                "lamp",
+                "lamp",
+                r#"/?{"a":1}"#,
+            ),
             ("http://[::1]:81/?a=[1]", "::1", "[::1]:81", "/?a=[1]"),
         ] {
             let url = Url::parse_strict(text).unwrap();
@@ -234,8 +242,9 @@ mod tests {
             ("http://192.168.1/", UrlError::Host),
             ("http://[lamp]/", UrlError::Host),
             ("http://küche/", UrlError::Host),
-            ("http://fe80::1/", UrlError::Port),
+            ("http://fe80::1/", UrlError::Host),
             ("http://lamp:99999/", UrlError::Port),
+            ("http://lamp:8o/", UrlError::Port),
             ("http://lamp:0/", UrlError::Port),
             ("http://lamp:+80/", UrlError::Port),
             ("http://lamp/a b", UrlError::Character),

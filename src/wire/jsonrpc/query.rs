@@ -154,9 +154,8 @@ fn decode_params(value: &str, encode: Option<&str>) -> Result<String, QueryError
 
 /// Undoes percent-encoding; with `plus`, a plus sign is a space.
 fn decode(name: &str, value: &str, plus: bool) -> Result<String, QueryError> {
-    let plus = if plus { b' ' } else { b'+' };
-    let text = percent::decode(value, plus).ok();
-    let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
+    let bytes = percent::decode(&value.replace('+', if plus { " " } else { "+" }));
+    let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
     text.ok_or_else(|| QueryError::Encoding {
         name: name.to_owned(),
     })

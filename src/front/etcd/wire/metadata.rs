@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
 /// The length of an encoded status message. Clients refuse trailers above 8 KiB.
 const STATUS_MESSAGE_BYTES_MAX: usize = 2_048;
 
@@ -38,13 +40,16 @@ pub fn parse_timeout(value: &str) -> Option<Duration> {
 /// Percent-encodes a text for `grpc-message`. A long text is cut between two characters.
 #[must_use]
 pub fn encode_status_message(text: &str) -> String {
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
     let mut encoded = String::new();
     for character in text.trim().chars() {
         if encoded.len() >= STATUS_MESSAGE_BYTES_MAX {
             break;
         }
-        let is_plain = |byte: u8, _: &[u8]| matches!(byte, b' '..=b'~') && byte != b'%';
-        encoded += &roundel_wire::percent::encode(character.encode_utf8(&mut [0; 4]), is_plain);
+        encoded.extend(utf8_percent_encode(
+            character.encode_utf8(&mut [0; 4]),
+            ESCAPED,
+        ));
     }
     encoded.truncate(encoded.trim_end().len());
     encoded

@@ -81,7 +81,7 @@ impl Authorization {
     /// Returns the canonical requests that the client may have signed. Most clients sign the path
     /// in AWS's encoding, and some as they send it. Both name the same object.
     pub fn canonical_requests(&self, head: &Head) -> Vec<String> {
-        let encode = |text: &str| form::encode(text).replace('/', "%2F");
+        let encode = form::encode_parameter;
         let parameters = head.parameters.iter();
         let signed = parameters.filter(|(name, _)| name != "X-Amz-Signature");
         // A map sorts by name. No name occurs twice.

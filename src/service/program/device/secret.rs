@@ -5,6 +5,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -244,7 +245,7 @@ fn is_token(text: &str) -> bool {
 }
 
 fn percent_decoded(text: &str) -> String {
-    let (Ok(bytes) | Err(bytes)) = roundel_wire::percent::decode(text, b'+');
+    let bytes = Vec::from_iter(percent_decode_str(text));
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
