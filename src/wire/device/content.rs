@@ -4,17 +4,17 @@
 use std::borrow::Cow;
 use std::io::Read;
 
+use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use flate2::bufread::{DeflateDecoder, GzDecoder, ZlibDecoder};
 
 use super::BODY_BYTES_MAX;
-use super::codepage::{self, Table, WINDOWS_1252};
 
 /// Most content codings on one body. Servers apply one; a misconfigured proxy adds another.
 const CODINGS_MAX: usize = 2;
 /// Most concatenated gzip members. Each one costs a new decoder, however few bytes it has.
 const GZIP_MEMBERS_MAX: usize = 16;
-/// Values of `Content-Encoding` that devices send with a plain body.
-const PLAIN_CODINGS: [&str; 7] = ["", "identity", "none", "utf-8", "utf8", "binary", "8bit"];
+/// Values of `Content-Encoding` that devices send with a plain body, besides character sets.
+const PLAIN_CODINGS: [&str; 5] = ["", "identity", "none", "binary", "8bit"];
 /// A document declares its character set within this many bytes.
 const DECLARATION_BYTES_MAX: usize = 1_024;
 
@@ -40,7 +40,8 @@ pub fn decompress<'a>(body: &'a [u8], codings: &str) -> Result<Cow<'a, [u8]>, Co
     let mut body = Cow::Borrowed(body);
     let codings = codings.to_ascii_lowercase();
     let codings = codings.rsplit(',').map(str::trim);
-    let is_plain = |it: &str| PLAIN_CODINGS.contains(&it) || codepage::by_label(it).is_some();
+    let is_plain =
+        |it: &str| PLAIN_CODINGS.contains(&it) || Encoding::for_label(it.as_bytes()).is_some();
     for (count, coding) in codings.filter(|it| !is_plain(it)).enumerate() {
         let mut plain = Vec::new();
         match coding {
@@ -88,63 +89,39 @@ fn inflate(decoder: impl Read, plain: &mut Vec<u8>) -> Result<(), ContentError> 
 
 /// Decodes a body, or the value of a header if `content_type` is empty.
 ///
-/// The character set is named by a byte order mark, by `content_type` or by the document itself.
-/// Valid UTF-8 overrides a single-byte label, since many devices send one by default. Bytes that
-/// cannot be decoded become U+FFFD.
+/// The character set is named by a byte order mark, by `content_type` or by the document itself,
+/// in that order. Without any, it is UTF-8, or Windows-1252 if the text is not valid UTF-8. Bytes
+/// that cannot be decoded become U+FFFD.
 pub fn text(bytes: &[u8], content_type: &str) -> String {
-    match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => return String::from_utf8_lossy(rest).into_owned(),
-        [0xff, 0xfe, rest @ ..] => return utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => return utf16(rest, u16::from_be_bytes),
-        _ => {}
-    }
-    let label = label_after(content_type, "charset");
-    match (label.as_deref(), str::from_utf8(bytes)) {
-        (Some("utf-16" | "utf-16le"), _) => return utf16(bytes, u16::from_le_bytes),
-        (Some("utf-16be"), _) => return utf16(bytes, u16::from_be_bytes),
-        (_, Ok(text)) => return text.to_owned(),
-        (_, Err(_)) => {}
-    }
-    let table = match label.or_else(|| declared_label(bytes)) {
-        Some(label) => codepage::by_label(&label),
-        // One valid multi-byte character shows that the text is UTF-8 with errors.
-        None if bytes.utf8_chunks().any(|it| !it.valid().is_ascii()) => None,
-        None => Some(&WINDOWS_1252),
-    };
-    match table {
-        Some(table) => bytes.iter().map(|byte| decode(table, *byte)).collect(),
-        None => String::from_utf8_lossy(bytes).into_owned(),
-    }
-}
-
-fn decode(table: &Table, byte: u8) -> char {
-    let Some(index) = byte.checked_sub(0x80) else {
-        return char::from(byte);
-    };
-    char::from_u32(table[usize::from(index)].into()).unwrap_or(char::REPLACEMENT_CHARACTER)
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-    String::from_utf16_lossy(&units)
+    let named = encoding_after(content_type, "charset").or_else(|| declared_encoding(bytes));
+    let encoding = named.unwrap_or_else(|| str::from_utf8(bytes).map_or(WINDOWS_1252, |_| UTF_8));
+    encoding.decode(bytes).0.into_owned()
 }
 
 /// The character set in an XML declaration or in HTML's `<meta>`.
-fn declared_label(bytes: &[u8]) -> Option<String> {
+fn declared_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
     let start = String::from_utf8_lossy(&bytes[..bytes.len().min(DECLARATION_BYTES_MAX)]);
-    let start = start.trim_start().strip_prefix('<')?;
-    let declaration = start.strip_prefix("?xml").and_then(|it| it.split_once('>'));
-    let xml = declaration.and_then(|(declaration, _)| label_after(declaration, "encoding"));
-    xml.or_else(|| label_after(start, "charset"))
+    let start = start.trim_start().to_ascii_lowercase();
+    let in_tag = |tag: &str, name| encoding_after(tag.split_once('>')?.0, name);
+    let declared = match start.strip_prefix("<?xml") {
+        Some(declaration) => in_tag(declaration, "encoding"),
+        None if start.starts_with('<') => (start.split("<!--"))
+            .map(|it| it.split_once("-->").map_or(it, |(_comment, rest)| rest))
+            .flat_map(|it| it.split("<meta").skip(1))
+            .find_map(|tag| in_tag(tag, "charset")),
+        None => None,
+    };
+    // A declaration that can be read as ASCII is not in UTF-16, whatever it says.
+    declared.map(Encoding::output_encoding)
 }
 
-/// The value of the first `name=value` in a text, in lower case and without quotes.
-fn label_after(text: &str, name: &str) -> Option<String> {
+/// The character set that the first `name=value` in a text names.
+fn encoding_after(text: &str, name: &str) -> Option<&'static Encoding> {
     let text = text.to_ascii_lowercase();
     let value = text.split_once(name)?.1.trim_start().strip_prefix('=')?;
     let value = value.trim_start_matches([' ', '"', '\'']);
     let mut words = value.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_');
-    words.next().filter(|it| !it.is_empty()).map(str::to_owned)
+    Encoding::for_label_no_replacement(words.next()?.as_bytes())
 }
 
 #[cfg(test)]
@@ -206,6 +183,17 @@ mod tests {
     }
 
     #[test]
+    fn character_set_in_a_comment_or_another_tag_declares_nothing() {
+        for document in [
+            "<!-- <meta charset=koi8-r> --><meta charset=utf-8>ü",
+            "<script src=a.js charset=koi8-r></script><META name=a>ü",
+            "<?xml version='1.0'?><rss><![CDATA[<meta charset=koi8-r>]]>ü</rss>",
+        ] {
+            assert_eq!(text(document.as_bytes(), "text/html"), document);
+        }
+    }
+
+    #[test]
     fn text_is_decoded_by_its_character_set() {
         for (bytes, content_type, expected) in [
             (
@@ -217,17 +205,20 @@ mod tests {
             (b"\xb3", "a/b;charset=iso-8859-2", "ł"),
             (b"\xe4\xe0", "a/b;charset=windows-1251", "да"),
             (b"21 \xb0C", "text/plain", "21 °C"),
-            ("21 °C".as_bytes(), "a/b; charset=iso-8859-1", "21 °C"),
-            (b"\xc3\xbc\xff", "", "ü\u{fffd}"),
+            ("21 °C".as_bytes(), "text/plain", "21 °C"),
+            ("°".as_bytes(), "a/b; charset=iso-8859-1", "Â°"),
+            (b"\x93\xfa", "a/b; charset=Shift_JIS", "日"),
+            (b"\xef\xbb\xbf\xc3\xbc", "a/b; charset=iso-8859-1", "ü"),
+            (
+                b"<?xml encoding='utf-16'?>",
+                "",
+                "<?xml encoding='utf-16'?>",
+            ),
             (b"a\xfc", "a/b; charset=utf-8", "a\u{fffd}"),
             (b"\xef\xbb\xbf{}", "", "{}"),
             (b"\xff\xfea\0", "", "a"),
             (b"\0a", "a/b; charset=UTF-16BE", "a"),
-            (
-                b"<?xml encoding='latin9'?>\xa4",
-                "",
-                "<?xml encoding='latin9'?>€",
-            ),
+            (b"<?xml encoding='l9'?>\xa4", "", "<?xml encoding='l9'?>€"),
             (b"<meta charset=cp1250>\xb3", "", "<meta charset=cp1250>ł"),
         ] {
             assert_eq!(text(bytes, content_type), expected);

@@ -2,7 +2,6 @@
 //! decoding of responses.
 
 pub mod challenge;
-mod codepage;
 pub mod content;
 pub mod request;
 pub mod url;
