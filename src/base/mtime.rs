@@ -1,6 +1,6 @@
 //! A file's own date, as rclone and s3fs store it: decimal seconds since 1970.
 
-use crate::time::WallTime;
+use crate::time::to_civil;
 
 /// The header field with that date.
 pub const FIELD: &str = "x-amz-meta-mtime";
@@ -10,24 +10,12 @@ const SECONDS_MAX: u64 = 253_370_764_800;
 
 /// The beginning of 1601, before which Windows has no dates, in milliseconds since 1970.
 pub const EARLIEST_MS: i64 = -11_644_473_600_000;
-/// After this many years and milliseconds the calendar repeats, with its weekdays.
-const CYCLE: (u32, i64) = (400, 146_097 * 86_400_000);
 
 /// Returns a date in UTC, as `1965-03-04 05:06:07`.
 pub fn show(time_ms: i64) -> String {
-    show_with(time_ms, 0, |time| time.to_string())
-}
-
-/// Formats any date with a function that knows none before 1970, and has the year at `year_at`.
-pub fn show_with(time_ms: i64, year_at: usize, format: impl Fn(WallTime) -> String) -> String {
-    if let Ok(time_ms) = u64::try_from(time_ms) {
-        return format(WallTime(time_ms));
-    }
-    let mut text = format(WallTime((time_ms.max(EARLIEST_MS) + CYCLE.1) as u64));
-    let place = year_at..year_at + 4;
-    let year: u32 = text[place.clone()].parse().expect("the year is there");
-    text.replace_range(place, &(year - CYCLE.0).to_string());
-    text
+    to_civil(time_ms.max(EARLIEST_MS))
+        .strftime("%F %T")
+        .to_string()
 }
 
 /// Returns the field's value for a number of nanoseconds since 1970.

@@ -6,8 +6,12 @@ use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
+
 /// 2026-01-01: no board runs this software earlier, so a clock before it has not been set.
 pub const UNSET_BELOW_MS: u64 = 1_767_225_600_000;
+const EPOCH: DateTime = jiff::civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 
 /// A monotonic instant: microseconds since the driver started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,23 +51,19 @@ pub struct WallTime(pub u64);
 impl fmt::Display for WallTime {
     /// In UTC, to the second: `2026-12-20 05:15:30`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = self.0 / 1_000;
-        let (days, second) = (seconds / 86_400, seconds % 86_400);
-        // Years begin in March here, so that a leap day is the last (Richards 2013, "Calendars").
-        let days = days + 719_468;
-        let (era, day) = (days / 146_097, days % 146_097);
-        let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-        let day = day - (365 * year + year / 4 - year / 100);
-        let month = (5 * day + 2) / 153;
-        let day = day - (153 * month + 2) / 5 + 1;
-        let month = if month < 10 { month + 3 } else { month - 9 };
-        let year = era * 400 + year + u64::from(month < 3);
-        let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
-        write!(
-            f,
-            "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}"
-        )
+        let civil = to_civil(self.0.try_into().unwrap_or(i64::MAX));
+        write!(f, "{}", civil.strftime("%F %T"))
     }
+}
+
+/// Returns the date and time in UTC, within the years -9999 to 9999.
+pub fn to_civil(time_ms: i64) -> DateTime {
+    EPOCH.saturating_add(SignedDuration::from_millis(time_ms))
+}
+
+/// Returns the milliseconds since 1970 of a date and time in UTC.
+pub fn from_civil(civil: DateTime) -> i64 {
+    civil.duration_since(EPOCH).as_millis() as i64
 }
 
 /// Both clocks at one instant. Every `handle_*` method of a machine receives this.

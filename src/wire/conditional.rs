@@ -3,12 +3,10 @@
 //! Source: RFC 9110 §5.6.7 (dates), §13 (conditional requests), §14 (ranges).
 
 use std::ops::Range;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use roundel_base::mtime;
-
-/// The last second that an HTTP date can name, at the end of the year 9999.
-const DATE_SECONDS_MAX: u64 = 253_402_300_799;
+use roundel_base::time::to_civil;
 
 /// The properties of a resource that conditions are compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,10 +106,8 @@ pub fn strong_tags(list: &str) -> impl Iterator<Item = &str> {
 /// Formats milliseconds since 1970 as an HTTP date.
 pub fn format_date(time_ms: impl TryInto<i64>) -> String {
     let time_ms = time_ms.try_into().unwrap_or(i64::MAX);
-    mtime::show_with(time_ms, "Thu, 01 Jan ".len(), |time| {
-        let seconds = (time.0 / 1_000).min(DATE_SECONDS_MAX);
-        httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds))
-    })
+    let civil = to_civil(time_ms.max(mtime::EARLIEST_MS));
+    civil.strftime("%a, %d %b %Y %T GMT").to_string()
 }
 
 /// Parses an HTTP date into seconds since 1970.
@@ -221,6 +217,6 @@ mod tests {
     #[test]
     fn any_time_can_be_formatted() {
         assert_eq!(format_date(CURRENT.time_ms), DATE);
-        assert_eq!(parse_date(&format_date(u64::MAX)), Some(DATE_SECONDS_MAX));
+        assert_eq!(parse_date(&format_date(u64::MAX)), Some(253_402_300_799));
     }
 }

@@ -2,35 +2,36 @@
 //!
 //! Times are milliseconds since 1970. Source: ISO 8601; RFC 9110 §5.6.7.
 
-use roundel_base::time::WallTime;
+use jiff::civil::DateTime;
+
+use roundel_base::time::{from_civil, to_civil};
 
 use crate::conditional::parse_date;
 
+const BASIC: &str = "%Y%m%dT%H%M%SZ";
+
 /// Formats a time as `20130524T000000Z`, for signatures.
 pub fn basic(time_ms: u64) -> String {
-    let text = WallTime(time_ms).to_string();
-    text.replace(['-', ':'], "").replace(' ', "T") + "Z"
+    format(time_ms, BASIC)
 }
 
 /// Formats a time as `2013-05-24T00:00:00.000Z`, for XML. The fraction is always zero, so that a
 /// list agrees with `Last-Modified`.
 pub fn extended(time_ms: u64) -> String {
-    WallTime(time_ms).to_string().replace(' ', "T") + ".000Z"
+    format(time_ms, "%FT%T.000Z")
+}
+
+fn format(time_ms: u64, pattern: &str) -> String {
+    let civil = to_civil(time_ms.try_into().unwrap_or(i64::MAX));
+    civil.strftime(pattern).to_string()
 }
 
 /// Parses the format of [`basic`].
 pub fn parse_basic(text: &str) -> Option<u64> {
-    let number = |start: usize, end: usize| text.get(start..end)?.parse::<u64>().ok();
-    let (year, month, day) = (number(0, 4)?, number(4, 6)?, number(6, 8)?);
-    // Years begin in March here, so that a leap day is the last.
-    let (year, month) = match month {
-        0..=2 => (year.checked_sub(1)?, month + 9),
-        _ => (year, month - 3),
-    };
-    let days = 365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day;
-    let hours = days.checked_sub(719_469)? * 24 + number(9, 11)?;
-    let time_ms = ((hours * 60 + number(11, 13)?) * 60 + number(13, 15)?) * 1_000;
-    // This refuses 30 February, signs and wrong separators.
+    let time_ms = from_civil(DateTime::strptime(BASIC, text).ok()?)
+        .try_into()
+        .ok()?;
+    // A signature covers the text, so it has only one spelling.
     (basic(time_ms) == text).then_some(time_ms)
 }
 

@@ -45,9 +45,10 @@ const LAYERS: [(&str, u32); 20] = [
 const CRATE_PREFIX: &str = "roundel_";
 
 /// For each module of `proto`, the other modules of `proto` that it may import.
-const MACHINES: [(&str, &[&str]); 9] = [
+const MACHINES: [(&str, &[&str]); 10] = [
     ("program", &["migrate"]),
     ("roster", &["migrate"]),
+    ("schedule", &["migrate"]),
     ("session", &["migrate"]),
     ("ring", &["structure", "roster"]),
     ("placement", &["roster"]),

@@ -3,6 +3,7 @@
 pub(crate) mod appended;
 pub(crate) mod hello;
 pub(crate) mod roster;
+pub(crate) mod zone;
 
 use roundel_base::member::Contact;
 

@@ -105,14 +105,13 @@ pub(super) fn check_zone(text: &str) -> Result<(), Failure> {
     if text.len() <= ZONE_BYTES_MAX && zone::is_zone(text) {
         return Ok(());
     }
-    let names = || zone::names().map(|(name, _)| name);
     let city = text.replace(' ', "_");
     let is_city = |name: &&str| {
         name.rsplit('/')
             .next()
             .is_some_and(|it| it.eq_ignore_ascii_case(&city))
     };
-    let meant = names().find(is_city).or_else(|| nearest(text, names()));
+    let meant = (zone::names().find(is_city)).or_else(|| nearest(text, zone::names()));
     Err(Failure::params(format!(
         "parameter 'zone' must be an IANA name like \"Europe/Berlin\" or a POSIX rule like \
          \"CET-1CEST,M3.5.0,M10.5.0/3\"; {}",

@@ -20,7 +20,6 @@ pub mod index;
 pub mod key;
 mod name;
 pub mod snapshot;
-mod time;
 pub mod tree;
 
 use std::fmt;
@@ -125,5 +124,26 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for FirstVisitor<T
             has_more = true;
         }
         Ok(First { elements, has_more })
+    }
+}
+
+/// Returns the milliseconds since 1970 of a time in RFC 3339.
+fn parse_time_ms(text: &str) -> Option<i64> {
+    let nanos = text.parse::<jiff::Timestamp>().ok()?.as_nanosecond();
+    Some(nanos.div_euclid(1_000_000) as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn zones_and_fractions_of_times_are_read() {
+        for (text, expected) in [
+            ("1970-01-01T05:30:00.5+05:30", Some(500)),
+            ("1969-12-31T22:00:00.123456789-01:00", Some(-3_599_877)),
+            ("0001-01-01T00:00:00Z", Some(-62_135_596_800_000)),
+            ("2026-02-30T00:00:00Z", None),
+        ] {
+            assert_eq!(super::parse_time_ms(text), expected, "{text}");
+        }
     }
 }

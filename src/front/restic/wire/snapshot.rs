@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{First, FormatError, Hash, time};
+use super::{First, FormatError, Hash, parse_time_ms};
 
 /// The characters of a host's name or of a path that are kept.
 const LABEL_CHARS_MAX: usize = 100;
@@ -42,7 +42,7 @@ impl Snapshot {
             String::from_iter(text.unwrap_or_default().chars().take(LABEL_CHARS_MAX))
         };
         Ok(Snapshot {
-            time_ms: time::parse_ms(&stored.time).ok_or(FormatError::Malformed)?,
+            time_ms: parse_time_ms(&stored.time).ok_or(FormatError::Malformed)?,
             tree: stored.tree,
             host: label(stored.hostname),
             folder: label(stored.paths.and_then(|mut it| it.elements.pop())),

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use roundel_base::mtime::EARLIEST_MS;
 
-use super::{First, FormatError, Hash, name, time};
+use super::{First, FormatError, Hash, name, parse_time_ms};
 
 /// The most entries in one folder.
 pub(crate) const NODES_MAX: usize = 500_000;
@@ -125,7 +125,7 @@ impl From<StoredNode<'_>> for Node {
             ("symlink", _, Some(target)) => Content::Link(target.into()),
             _ => Content::Special,
         };
-        let time_ms = stored.mtime.and_then(time::parse_ms);
+        let time_ms = stored.mtime.and_then(parse_time_ms);
         let exact = name::exact(&stored.name);
         let name = name::decode(&exact);
         Node {

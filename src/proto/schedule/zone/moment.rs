@@ -11,7 +11,10 @@
 //! A day without a time means its end; today means its beginning. Seconds that are followed by the
 //! name of a zone mean their end too, so the time beside a listed file includes that file.
 
-use tz::{TimeZone, UtcDateTime};
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use roundel_base::time::{from_civil, to_civil};
 
 use super::{DAY_SECONDS, offset, parse_zone, to_utc};
 
@@ -74,9 +77,7 @@ pub fn parse(text: &str, zone: &str, now_ms: u64) -> Result<u64, MomentError> {
     {
         text += ".999";
     }
-    let zone = named
-        .or_else(|| parse_zone(zone))
-        .unwrap_or_else(TimeZone::utc);
+    let zone = named.or_else(|| parse_zone(zone)).unwrap_or(TimeZone::UTC);
     let time_ms = i64::try_from(now_ms)
         .ok()
         .filter(|_| text.len() <= TEXT_BYTES_MAX)
@@ -99,8 +100,8 @@ pub fn parse(text: &str, zone: &str, now_ms: u64) -> Result<u64, MomentError> {
 
 /// Returns the name of the weekday of a time, given in milliseconds since 1970.
 pub fn weekday(time_ms: u64) -> String {
-    let name = WEEKDAYS[(time_ms / DAY_MS as u64 % 7) as usize];
-    name[..1].to_ascii_uppercase() + &name[1..]
+    let civil = to_civil(time_ms.try_into().unwrap_or(i64::MAX));
+    civil.strftime("%A").to_string()
 }
 
 fn number(text: &str) -> Option<i64> {
@@ -173,10 +174,9 @@ fn date(text: &str) -> Option<i64> {
     let [year, month, day] = parts[..] else {
         return None;
     };
-    let [month, day] = [month, day].map(|it| u8::try_from(number(it)?).ok());
-    let year = number(year).filter(|_| year.len() == 4)? as i32;
-    let midnight = UtcDateTime::new(year, month?, day?, 0, 0, 0, 0).ok()?;
-    Some(midnight.unix_time() / DAY_SECONDS)
+    let [month, day] = [month, day].map(|it| i8::try_from(number(it)?).ok());
+    let year = number(year).filter(|_| year.len() == 4)? as i16;
+    Some(from_civil(Date::new(year, month?, day?).ok()?.into()) / DAY_MS)
 }
 
 /// Reads `dec 22`, `22 december` or `dec 22, 2026`. Returns the days since 1970, and the rest of
@@ -196,11 +196,7 @@ fn date_with_month(text: &str, today: i64) -> Option<(i64, &str)> {
         .zip(number(second))
         .or(month(second).zip(number(first)))?;
     let in_year = |year: i64| date(&format!("{year}-{}-{day}", month + 1));
-    let now = i64::from(
-        UtcDateTime::from_timespec(today * DAY_SECONDS, 0)
-            .ok()?
-            .year(),
-    );
+    let now = i64::from(to_civil(today * DAY_MS).year());
     match number(word(rest).0).filter(|it| *it > 999) {
         Some(year) => Some((in_year(year)?, word(rest).1)),
         None => Some((
