@@ -38,7 +38,6 @@ pub mod site;
 pub mod store;
 pub mod strong;
 pub mod sync;
-pub mod table;
 pub mod text;
 pub mod time;
 pub mod tree;

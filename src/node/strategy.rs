@@ -19,7 +19,6 @@ use tokio::sync::mpsc;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::sync::lock;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_proto::detector::strategy::Strategy;
 use roundel_proto::detector::swim::Swim;
@@ -143,7 +142,7 @@ struct ProbeHistory {
 /// The failure detector `script`.
 pub(super) struct ScriptDetector {
     advisors: Advisors,
-    history: Table<Id, ProbeHistory>,
+    history: BTreeMap<Id, ProbeHistory>,
     /// The boards that await a verdict, each with its deadline.
     pending: VecDeque<(Time, Id)>,
 }
@@ -152,7 +151,7 @@ impl ScriptDetector {
     pub(super) fn new(advisors: Advisors) -> Self {
         ScriptDetector {
             advisors,
-            history: Table::new(),
+            history: BTreeMap::new(),
             pending: VecDeque::new(),
         }
     }

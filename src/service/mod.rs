@@ -89,13 +89,12 @@ pub mod web;
 pub mod zre;
 
 use std::collections::BTreeSet;
-use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{Either, select};
 use serde_json::value::RawValue;
 use tokio::sync::watch;
 
@@ -404,12 +403,10 @@ pub async fn race<T>(
     work: impl Future<Output = T>,
     timeout: impl Future<Output = ()>,
 ) -> Option<T> {
-    let (mut work, mut timeout) = (pin!(work), pin!(timeout));
-    poll_fn(|context| match work.as_mut().poll(context) {
-        Poll::Ready(output) => Poll::Ready(Some(output)),
-        Poll::Pending => timeout.as_mut().poll(context).map(|()| None),
-    })
-    .await
+    match select(pin!(work), pin!(timeout)).await {
+        Either::Left((output, _)) => Some(output),
+        Either::Right(_) => None,
+    }
 }
 
 /// Waits for a signal of a sender that outlives the receiver.

@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
 use roundel_base::rate::Backoff;
 use roundel_security::identity::{self, Identity};
-use roundel_service::rpc::join_all;
 use roundel_service::wait;
 use roundel_service::{Failure, race};
 

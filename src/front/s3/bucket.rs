@@ -1,8 +1,8 @@
 //! The operations on buckets, DeleteObjects, and the settings that have fixed values.
 
-use std::future::{Future, poll_fn};
 use std::pin::Pin;
-use std::task::Poll;
+
+use futures_util::future::join_all;
 
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_service::stream::StreamAnswer;
@@ -102,15 +102,7 @@ impl S3Call {
         for batch in request.objects.chunks(CONCURRENT_DELETIONS_MAX) {
             let results = match &outage {
                 Some(error) => vec![Err(error.clone()); batch.len()],
-                None => {
-                    join(
-                        batch
-                            .iter()
-                            .map(|deletion| self.delete_one(bucket, deletion))
-                            .collect(),
-                    )
-                    .await
-                }
+                None => join_all(batch.iter().map(|it| self.delete_one(bucket, it))).await,
             };
             for (deletion, result) in batch.iter().zip(results) {
                 if result.is_ok() && request.is_quiet {
@@ -211,23 +203,4 @@ fn acl(is_public: bool) -> Writer {
         xml.text("Permission", "READ");
     }
     xml
-}
-
-/// Runs the deletions concurrently, and returns their results in order.
-async fn join(mut running: Vec<DeletionFuture<'_>>) -> Vec<Result<Deleted, Error>> {
-    let mut results = vec![None; running.len()];
-    poll_fn(|context| {
-        for (future, result) in running.iter_mut().zip(&mut results) {
-            if result.is_none()
-                && let Poll::Ready(output) = future.as_mut().poll(context)
-            {
-                *result = Some(output);
-            }
-        }
-        match results.iter().all(Option::is_some) {
-            true => Poll::Ready(results.drain(..).flatten().collect()),
-            false => Poll::Pending,
-        }
-    })
-    .await
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::access::Scope;
@@ -13,7 +14,6 @@ use roundel_base::call::{Call, Reply};
 use roundel_base::id::Id;
 use roundel_base::site::{CopyStatus, Share};
 use roundel_base::time::Time;
-use roundel_service::rpc::join_all;
 use roundel_wire::jsonrpc::{Json, Request, Response};
 
 use super::Sites;

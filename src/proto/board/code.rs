@@ -10,6 +10,7 @@
 //! such links may exist at once. The call ends when the newcomer is in the ring, or with an error
 //! that explains the failure.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::link::State;
@@ -22,7 +23,6 @@ use roundel_base::code::JoinCode;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_security::spake2::Parties;
 use roundel_wire::peer::{CodeStep, Message, PairingState};
@@ -39,10 +39,10 @@ const CONNECTS_MAX: usize = 32;
 /// State of joining by code: the links that carry a proof, and the current attempt.
 #[derive(Debug, Default)]
 pub(super) struct CodeJoin {
-    links: Table<LinkId, Option<Proof>>,
+    links: BTreeMap<LinkId, Option<Proof>>,
     /// Discovered boards with this cluster name, which may have a code. The membership drops the
     /// hints of boards that refuse a link, and new hints may take minutes to arrive.
-    discovered: Table<Id, SocketAddr>,
+    discovered: BTreeMap<Id, SocketAddr>,
     attempt: Option<JoinAttempt>,
 }
 
@@ -51,7 +51,7 @@ pub(super) struct CodeJoin {
 struct JoinAttempt {
     call: CallId,
     deadline: Time,
-    contacted: Table<Id, Time>,
+    contacted: BTreeMap<Id, Time>,
     /// Time at which a board first rejected the code as wrong.
     rejected: Option<Time>,
 }
@@ -104,7 +104,7 @@ impl Board {
         self.join_code.attempt = Some(JoinAttempt {
             call,
             deadline: self.cx.now.time + limit::JOIN_CODE_TRIED_MAX,
-            contacted: Table::new(),
+            contacted: BTreeMap::new(),
             rejected: None,
         });
         self.on_code_timer();

@@ -26,7 +26,6 @@ use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::pair::META_LOCKED_OUT;
 use roundel_base::store::{Batch, Change};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::{Hello, PairingState};
 
@@ -49,7 +48,7 @@ pub(super) struct Exclusions {
     /// The member that has last refused to admit this board, and when.
     refused_by: Option<(Id, Time)>,
     /// Only for reports. The roster and the revoked boards bound it.
-    attempts: Table<Id, Attempts>,
+    attempts: BTreeMap<Id, Attempts>,
 }
 
 impl Board {

@@ -26,7 +26,6 @@ use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::member::{ClusterId, Contact};
 use roundel_base::pointer::{self, QueryId, Request};
-use roundel_base::table::Table;
 use roundel_wire::peer::{RingCall, RingReply};
 
 /// Range of the interval between stabilisation rounds, in milliseconds.
@@ -54,7 +53,7 @@ enum LookupPurpose {
 #[derive(Debug)]
 pub(super) struct Routing {
     pub(super) ring: Partial,
-    learnt: Table<Id, Contact>,
+    learnt: BTreeMap<Id, Contact>,
     lookups: BTreeMap<u64, LookupPurpose>,
     /// Pending stabilise calls, each with the successor list from before the round.
     rounds: Vec<(CallId, Vec<Id>)>,
@@ -68,7 +67,7 @@ impl Routing {
     pub(super) fn new(me: Id) -> Self {
         Routing {
             ring: Partial::new(me, limit::SUCCESSORS_MAX),
-            learnt: Table::new(),
+            learnt: BTreeMap::new(),
             lookups: BTreeMap::new(),
             rounds: Vec::new(),
             watched: BTreeSet::new(),

@@ -4,6 +4,7 @@
 //! sides learn of each other from those hellos, and forget each other when they stop. A hello is
 //! not authenticated, so it opens nothing.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Board;
@@ -12,7 +13,6 @@ use crate::keyring::JoinRequest;
 use roundel_base::activity::Admission;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::{Hello, PairingState};
 
@@ -21,7 +21,7 @@ const SEARCHES_MISSED_MAX: u32 = 3;
 
 /// The boards that have a key of their own and do not pair, with the time of their last hello.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(Table<Id, Time>);
+pub(super) struct Waiting(BTreeMap<Id, Time>);
 
 impl Board {
     /// Records the sender of a hello if it belongs to a ring that would have to accept this board.

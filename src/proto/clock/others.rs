@@ -8,15 +8,16 @@
 //! Until the first sample arrives, the board's own clock decides alone. Each probe and hello
 //! carries a sample. Samples older than [`limit::CLOCK_SAMPLE_AGE_MAX`] are ignored.
 
+use std::collections::BTreeMap;
+
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::{Time, UNSET_BELOW_MS, WallTime};
 
 /// The latest wall clock sample of each peer.
 #[derive(Clone, Debug, Default)]
 pub struct PeerClocks {
-    samples: Table<Id, (Time, WallTime)>,
+    samples: BTreeMap<Id, (Time, WallTime)>,
 }
 
 impl PeerClocks {

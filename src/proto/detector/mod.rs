@@ -27,7 +27,7 @@ pub mod swim;
 mod timers;
 pub mod vote;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
@@ -41,7 +41,6 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::{Contact, Incarnation};
 use roundel_base::rng::Rng;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::Suspicion;
 use strategy::Strategy;
@@ -128,10 +127,10 @@ pub struct Detector {
     strategy: Box<dyn Strategy>,
     votes: Votes,
     /// This board's suspicions that can still be refuted, each with its start time.
-    pending_suspicions: Table<Id, (Subject, Time)>,
+    pending_suspicions: BTreeMap<Id, (Subject, Time)>,
     /// Boards that are down, each with its boot count and renewal, and when this board last
     /// repeated its vote.
-    down: Table<Id, ((u64, u32), Option<Time>)>,
+    down: BTreeMap<Id, ((u64, u32), Option<Time>)>,
     timers: Timers,
     findings: VecDeque<Finding>,
     transmits: VecDeque<(Id, SocketAddr, Bytes)>,
@@ -146,8 +145,8 @@ impl Detector {
         Detector {
             strategy,
             votes: Votes::default(),
-            pending_suspicions: Table::new(),
-            down: Table::new(),
+            pending_suspicions: BTreeMap::new(),
+            down: BTreeMap::new(),
             foca: foca::Foca::new(me, config(1), rng, SwimCodec),
             runtime: foca::AccumulatingRuntime::new(),
             timers: Timers::default(),

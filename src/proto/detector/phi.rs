@@ -9,13 +9,12 @@
 //! their replies are frequent enough. And the standard deviation has a floor, because a quiet LAN
 //! is so regular that a single late packet would raise a suspicion.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::strategy::Strategy;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 
 /// The φ at which a board becomes suspect: one false alarm in 10^8 arrivals if the model holds.
@@ -122,7 +121,7 @@ fn deviations_at(phi: f64) -> f64 {
 /// The strategy `phi`.
 #[derive(Debug, Default)]
 pub struct Phi {
-    boards: Table<Id, Arrivals>,
+    boards: BTreeMap<Id, Arrivals>,
 }
 
 impl Phi {

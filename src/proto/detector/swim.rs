@@ -4,12 +4,11 @@
 //! Probes are datagrams, which a busy network drops first. A board whose frames still arrive is
 //! therefore not suspected.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::strategy::Strategy;
 use roundel_base::id::Id;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 
 /// The time a suspect has to refute. Measured with 30 boards: all learn of a failure after 2.3 s
@@ -25,7 +24,7 @@ const RECENT_TRAFFIC_TIME: Duration = Duration::from_millis(120);
 pub struct Swim {
     /// When each board last sent traffic. Stale entries are dropped whenever a board is added,
     /// because those boards may never return.
-    last_seen: Table<Id, Time>,
+    last_seen: BTreeMap<Id, Time>,
     suspects: VecDeque<Id>,
 }
 

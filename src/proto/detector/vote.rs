@@ -11,10 +11,11 @@
 //! to miss another decides nothing. This module knows neither how suspicions arise (`strategy.rs`)
 //! nor what follows from them.
 
+use std::collections::BTreeMap;
+
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::Incarnation;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 
 /// Returns the votes needed for a suspicion among `voters` eligible boards, including the board
@@ -48,7 +49,7 @@ impl Subject {
 #[derive(Debug)]
 struct Ballot {
     subject: Subject,
-    votes: Table<Id, Time>,
+    votes: BTreeMap<Id, Time>,
     /// The suspicion timeout of one of the votes has passed without a refutation.
     timed_out: bool,
     is_reported: bool,
@@ -57,7 +58,7 @@ struct Ballot {
 /// The votes known to one board.
 #[derive(Debug, Default)]
 pub struct Votes {
-    ballots: Table<Id, Ballot>,
+    ballots: BTreeMap<Id, Ballot>,
 }
 
 impl Votes {
@@ -79,14 +80,14 @@ impl Votes {
         }
         let ballot = self.ballots.entry(suspect).or_insert_with(|| Ballot {
             subject,
-            votes: Table::new(),
+            votes: BTreeMap::new(),
             timed_out: false,
             is_reported: false,
         });
         if ballot.subject < subject {
             *ballot = Ballot {
                 subject,
-                votes: Table::new(),
+                votes: BTreeMap::new(),
                 timed_out: false,
                 is_reported: false,
             };

@@ -51,7 +51,7 @@
 //! Digits of the cluster key's id would not do: an attacker who runs two rings could try keys until
 //! both show the same.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
@@ -61,7 +61,6 @@ use roundel_base::keys::Digits;
 use roundel_base::limit;
 use roundel_base::rate::TokenBucket;
 use roundel_base::rng::{Rng, RngExt};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_security::key::Kid;
 use roundel_wire::peer::mark::{Mark as Nonce, Note};
@@ -117,11 +116,11 @@ struct Round {
     /// This board's nonce.
     nonce: Nonce,
     /// The first commitment of each board, including this one.
-    commitments: Table<Id, [u8; 32]>,
+    commitments: BTreeMap<Id, [u8; 32]>,
     /// The nonces that match their commitments; this board's own once it is revealed.
-    nonces: Table<Id, Nonce>,
+    nonces: BTreeMap<Id, Nonce>,
     /// Each board's outcome; this board's own once all nonces are known.
-    outcomes: Table<Id, [u8; 32]>,
+    outcomes: BTreeMap<Id, [u8; 32]>,
     digits: Option<Digits>,
 }
 
@@ -282,9 +281,9 @@ impl Fingerprint {
         self.round = Some(Round {
             number,
             nonce,
-            commitments: Table::from([(self.me, commitment)]),
-            nonces: Table::new(),
-            outcomes: Table::new(),
+            commitments: BTreeMap::from([(self.me, commitment)]),
+            nonces: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             digits: None,
         });
         self.broadcast(now, true);
@@ -441,7 +440,7 @@ impl HashContext<'_> {
             .into()
     }
 
-    fn outcome(&self, nonces: &Table<Id, Nonce>) -> [u8; 32] {
+    fn outcome(&self, nonces: &BTreeMap<Id, Nonce>) -> [u8; 32] {
         let mut hash = self.hash(b"roundel fingerprint 1");
         for (id, nonce) in nonces {
             hash.update(id.as_bytes());

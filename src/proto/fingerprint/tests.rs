@@ -1,9 +1,7 @@
 //! Tests of the fingerprint over a network that drops, duplicates and reorders, and against a man
 //! in the middle who wants two boards to show the same digits.
 
-use std::collections::BTreeSet;
-
-use roundel_base::table::Table;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
@@ -47,7 +45,7 @@ struct Net {
     sent: usize,
     /// For each board and round, the boards whose commitments it has received. A restart clears
     /// this.
-    received: Vec<Table<u32, BTreeSet<usize>>>,
+    received: Vec<BTreeMap<u32, BTreeSet<usize>>>,
 }
 
 impl Net {
@@ -60,7 +58,7 @@ impl Net {
             group: group.clone(),
             queue: Vec::new(),
             sent: 0,
-            received: vec![Table::new(); usize::from(count)],
+            received: vec![BTreeMap::new(); usize::from(count)],
         };
         for index in 0..net.boards.len() {
             net.boards[index].handle_group(net.now, Some(group.clone()));
@@ -179,7 +177,7 @@ fn hashes_match_the_documented_formulas() {
         hex(&context.commitment(&a, &[0x11; 16])),
         "96e933f9c77fdb7a513034528f58b755e9c3d5837fc7dee39b305bb48ba7bd61"
     );
-    let marks = Table::from([(a, [0x11; 16]), (b, [0x22; 16])]);
+    let marks = BTreeMap::from([(a, [0x11; 16]), (b, [0x22; 16])]);
     let agreed_digits = Digits::of(&context.outcome(&marks));
     assert_eq!(
         (agreed_digits.to_string(), agreed_digits.plain()),
@@ -206,7 +204,7 @@ fn restart_or_key_change_yields_new_digits() {
             board.handle_group(net.now, Some(changed.clone()));
             assert_eq!(board.progress(), Progress::Waiting(vec![]));
         }
-        net.received.iter_mut().for_each(Table::clear);
+        net.received.iter_mut().for_each(BTreeMap::clear);
         net.settle();
         seen.push(net.agreed_digits());
     }
@@ -376,7 +374,7 @@ impl Victim {
             kid: &KID,
             round,
         };
-        context.outcome(&Table::from([(self.board.me, own), (self.other, mark)]))
+        context.outcome(&BTreeMap::from([(self.board.me, own), (self.other, mark)]))
     }
 
     /// Runs a whole round in which the peer uses this nonce.

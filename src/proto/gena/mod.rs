@@ -34,7 +34,6 @@ use bytes::Bytes;
 
 use roundel_base::limit;
 use roundel_base::rng::{Rng, RngExt};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::gena::{Request, Sid, Timeout, property_set};
 use roundel_wire::ssdp::Location;
@@ -200,7 +199,7 @@ impl Variable {
 #[derive(Debug)]
 pub struct Publisher {
     topics: Vec<Vec<Variable>>,
-    subscriptions: Table<Sid, Subscription>,
+    subscriptions: BTreeMap<Sid, Subscription>,
     rng: Rng,
 }
 
@@ -217,7 +216,7 @@ impl Publisher {
             topics: topics
                 .map(|names| names.into_iter().map(variable).collect())
                 .collect(),
-            subscriptions: Table::new(),
+            subscriptions: BTreeMap::new(),
             rng,
         }
     }

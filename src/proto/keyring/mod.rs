@@ -40,7 +40,7 @@ mod pairing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::admission::{Admission, JoinRequest};
@@ -54,7 +54,6 @@ use roundel_base::hint::HintMac;
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_security::hmac::MacKey;
 use roundel_security::identity::Signer;
@@ -147,7 +146,7 @@ pub struct Keys {
     /// The previous key was replaced to exclude somebody who holds it.
     previous_compromised: bool,
     secret: Secret,
-    join_requests: Table<Id, JoinRequest>,
+    join_requests: BTreeMap<Id, JoinRequest>,
     accepted: BTreeSet<Id>,
     /// Boards whose join requests are ignored.
     refused: BTreeSet<Id>,
@@ -217,7 +216,7 @@ impl Keys {
             earlier,
             previous_compromised: false,
             secret: Secret::new(random[1]),
-            join_requests: Table::new(),
+            join_requests: BTreeMap::new(),
             accepted: BTreeSet::new(),
             refused: BTreeSet::new(),
             codes: Codes::default(),

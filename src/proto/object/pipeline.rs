@@ -1,14 +1,13 @@
 //! Runs futures concurrently within one task, and returns their results in order.
 
 use std::collections::VecDeque;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-enum Slot<T> {
-    Running(Pin<Box<dyn Future<Output = T> + Send>>),
-    Done(T),
-}
+use futures_util::future::{BoxFuture, MaybeDone};
+
+type Slot<T> = MaybeDone<BoxFuture<'static, T>>;
 
 /// A queue of futures. They advance only during [`Pipeline::push`] and [`Pipeline::pop`], which is
 /// enough for calls: the board works on them meanwhile.
@@ -27,8 +26,8 @@ impl<T> Pipeline<T> {
     }
 
     /// Starts a future.
-    pub(super) async fn push(&mut self, future: Pin<Box<dyn Future<Output = T> + Send>>) {
-        self.slots.push_back(Slot::Running(future));
+    pub(super) async fn push(&mut self, future: BoxFuture<'static, T>) {
+        self.slots.push_back(MaybeDone::Future(future));
         poll_fn(|context| {
             self.advance(context);
             Poll::Ready(())
@@ -42,7 +41,7 @@ impl<T> Pipeline<T> {
             self.advance(context);
             match self.slots.pop_front() {
                 None => Poll::Ready(None),
-                Some(Slot::Done(result)) => Poll::Ready(Some(result)),
+                Some(MaybeDone::Done(result)) => Poll::Ready(Some(result)),
                 Some(running) => {
                     self.slots.push_front(running);
                     Poll::Pending
@@ -54,11 +53,7 @@ impl<T> Pipeline<T> {
 
     fn advance(&mut self, context: &mut Context<'_>) {
         for slot in &mut self.slots {
-            if let Slot::Running(future) = slot
-                && let Poll::Ready(result) = future.as_mut().poll(context)
-            {
-                *slot = Slot::Done(result);
-            }
+            let _ = Pin::new(slot).poll(context);
         }
     }
 }

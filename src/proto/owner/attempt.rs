@@ -7,20 +7,19 @@
 //! use separate shared buckets, so a persistent guesser does not affect a new source. Loopback and
 //! the sources from which the owner has logged in use no shared bucket.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use roundel_base::endpoint::IpAddr;
 use roundel_base::limit;
 use roundel_base::rate::TokenBucket;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 
 /// The per-source and shared token buckets.
 #[derive(Debug, Default)]
 pub struct Attempts {
-    buckets: Table<IpAddr, TokenBucket>,
+    buckets: BTreeMap<IpAddr, TokenBucket>,
     first: Option<TokenBucket>,
     further: Option<TokenBucket>,
     /// The sources from which the owner has logged in.

@@ -30,11 +30,12 @@ mod code;
 
 pub use code::{CODE_BYTES, Code};
 
+use std::collections::BTreeMap;
+
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::owner::Credential;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 
 use attempt::Attempts;
@@ -54,7 +55,7 @@ pub struct Owner {
     code_until: Option<Time>,
     /// The code on the SD card, which is always valid.
     card_code: Option<Code>,
-    sessions: Table<Id, Session>,
+    sessions: BTreeMap<Id, Session>,
     attempts: Attempts,
 }
 

@@ -15,7 +15,7 @@
 
 mod circle;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use self::circle::Circle;
@@ -24,7 +24,6 @@ use roundel_base::cell::{Cell, CellSet};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::{Entry, RingMode, Standing};
-use roundel_base::table::Table;
 use roundel_wire::peer::PlacementDigest;
 
 /// The placement for one state of the roster.
@@ -36,7 +35,7 @@ pub struct View {
     old: Arc<Circle>,
     new: Option<Arc<Circle>>,
     /// Mode `partial`: each board's generation and standing, for per-key digests.
-    ranks: Option<Table<Id, (u32, Standing)>>,
+    ranks: Option<BTreeMap<Id, (u32, Standing)>>,
     /// Mode `partial`: the outermost known boards before and after this one.
     ends: Option<(Id, Id)>,
 }

@@ -16,14 +16,13 @@
 //! A value that never changes, such as a block of a file, is read from one board, and from all
 //! others if that one lacks it. Any copy of it will do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::needed;
 use roundel_base::call::{Consistency, Coverage};
 use roundel_base::id::Id;
 use roundel_base::item::Record;
 use roundel_base::merge;
-use roundel_base::table::Table;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
@@ -72,7 +71,7 @@ pub struct Read {
     sets: Vec<Vec<Id>>,
     consistency: Consistency,
     substitutes: Vec<Id>,
-    boards: Table<Id, State>,
+    boards: BTreeMap<Id, State>,
     offline: BTreeSet<Id>,
     widened: bool,
     is_immutable: bool,
@@ -95,7 +94,7 @@ impl Read {
             sets,
             consistency,
             substitutes,
-            boards: Table::new(),
+            boards: BTreeMap::new(),
             offline: absent,
             widened: false,
             is_immutable: false,

@@ -10,12 +10,11 @@
 //! in their quorum. The verdict is reached once. Later replies are still tracked, so that no
 //! replica is left without a hint.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::needed;
 use roundel_base::call::{Consistency, Coverage};
 use roundel_base::id::Id;
-use roundel_base::table::Table;
 
 /// A board to send the write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +52,12 @@ pub enum Verdict {
 pub struct Write {
     sets: Vec<Vec<Id>>,
     consistency: Consistency,
-    replicas: Table<Id, State>,
+    replicas: BTreeMap<Id, State>,
     /// Replicas that have been down long enough for all readers to know. Hints count for them.
     down_everywhere: BTreeSet<Id>,
     /// Replicas that are down, although some readers may not know yet.
     down: BTreeSet<Id>,
-    hints: Table<Id, State>,
+    hints: BTreeMap<Id, State>,
     substitutes: VecDeque<Id>,
 }
 
@@ -69,10 +68,10 @@ impl Write {
         Write {
             sets,
             consistency,
-            replicas: Table::new(),
+            replicas: BTreeMap::new(),
             down_everywhere: BTreeSet::new(),
             down: BTreeSet::new(),
-            hints: Table::new(),
+            hints: BTreeMap::new(),
             substitutes: substitutes.into(),
         }
     }
@@ -328,7 +327,7 @@ mod tests {
     fn replicas_take_turns_to_defer_their_sync() {
         let mut it = write(&[&[1, 2, 3]], Consistency::Quorum, &[4]);
         it.start(|_| true);
-        let mut turns = Table::<Id, u32>::new();
+        let mut turns = BTreeMap::<Id, u32>::new();
         for turn in 0..3_000 {
             *turns.entry(it.deferring(turn).unwrap()).or_default() += 1;
         }

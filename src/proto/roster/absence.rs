@@ -9,12 +9,11 @@
 //! A timeout on each board would not do, because the minority side of a partition would then
 //! rewrite the roster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 
 /// Returns the number of votes needed for a removal. `members` includes the offline boards.
@@ -28,13 +27,13 @@ struct OfflineBoard {
     /// The membership generation that the votes refer to. `votes` holds each voter's latest vote
     /// time.
     generation: u32,
-    votes: Table<Id, Time>,
+    votes: BTreeMap<Id, Time>,
 }
 
 /// The offline members as seen by one board, with the votes to remove them.
 #[derive(Debug, Default)]
 pub struct Absence {
-    offline: Table<Id, OfflineBoard>,
+    offline: BTreeMap<Id, OfflineBoard>,
 }
 
 impl Absence {
@@ -45,7 +44,7 @@ impl Absence {
             self.offline.entry(*id).or_insert_with(|| OfflineBoard {
                 since: now,
                 generation: 0,
-                votes: Table::new(),
+                votes: BTreeMap::new(),
             });
         }
     }

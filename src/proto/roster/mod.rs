@@ -26,21 +26,22 @@
 pub mod absence;
 pub(crate) mod side;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::migrate;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::{Cluster, Contact, Entry, RingMode, Standing};
-use roundel_base::table::Table;
 use roundel_wire::peer::{PlacementDigest, RosterDigest, RosterState};
 
 /// One board's view of the membership of a ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
     cluster: Cluster,
-    entries: Table<Id, Entry>,
-    contacts: Table<Id, Contact>,
+    entries: BTreeMap<Id, Entry>,
+    contacts: BTreeMap<Id, Contact>,
     /// Mode `partial`: only the neighbourhood of this board is kept.
     centre: Option<Id>,
     digest: PlacementDigest,
@@ -112,8 +113,8 @@ impl Roster {
     fn empty(cluster: Cluster) -> Self {
         let mut roster = Roster {
             cluster,
-            entries: Table::new(),
-            contacts: Table::new(),
+            entries: BTreeMap::new(),
+            contacts: BTreeMap::new(),
             centre: None,
             digest: PlacementDigest::default(),
             knowledge: RosterDigest::default(),

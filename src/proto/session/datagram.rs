@@ -18,13 +18,14 @@
 //! receiver. The receiver maintains a replay window of [`limit::SEQUENCE_WINDOW`] numbers for as
 //! long as the sender is a member, across key changes. Dropping the window would allow replays.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::SessionError;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::IncarnationId;
-use roundel_base::table::Table;
 use roundel_security::hkdf;
 use roundel_security::hmac::{MacKey, TAG_BYTES};
 use roundel_security::key::{ClusterKey, Keyring, Kid};
@@ -49,8 +50,8 @@ pub struct Party {
 pub struct Datagrams {
     me: Party,
     sent: u64,
-    outgoing: Table<Id, Session>,
-    incoming: Table<Id, Inbound>,
+    outgoing: BTreeMap<Id, Session>,
+    incoming: BTreeMap<Id, Inbound>,
 }
 
 /// A derived session key, with the incarnation and cluster key that it belongs to.
@@ -82,8 +83,8 @@ impl Datagrams {
         Datagrams {
             me,
             sent: 0,
-            outgoing: Table::new(),
-            incoming: Table::new(),
+            outgoing: BTreeMap::new(),
+            incoming: BTreeMap::new(),
         }
     }
 

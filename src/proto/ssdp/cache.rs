@@ -17,7 +17,6 @@ use roundel_base::endpoint::Name;
 use roundel_base::hint::{Hint, HintKind, HintMac};
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::ssdp::BootId;
 
@@ -60,7 +59,7 @@ pub struct Entry {
 #[derive(Debug, Default)]
 pub struct Cache {
     entries: BTreeMap<(LinkKey, Id), Entry>,
-    per_source: Table<IpAddr, usize>,
+    per_source: BTreeMap<IpAddr, usize>,
 }
 
 impl Cache {

@@ -4,7 +4,7 @@
 //! This module owns no socket; the runtime has a pair of sockets for each [`LinkKey`]. Source: UDA
 //! 2.0 §1.1, annex A.2 (IPv6 groups).
 
-use roundel_base::table::Table;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
 /// The UDP port of SSDP.
@@ -110,7 +110,7 @@ impl Link {
 }
 
 /// All links, ordered by key.
-pub type Links = Table<LinkKey, Link>;
+pub type Links = BTreeMap<LinkKey, Link>;
 
 #[cfg(test)]
 mod tests {

@@ -7,7 +7,7 @@
 //! of discovered boards, so that response traffic grows no faster than the number of boards.
 //! Source: UDA 2.0 §1.3.2.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -16,7 +16,6 @@ use super::Transmit;
 use super::link::{LinkKey, Links};
 use roundel_base::limit;
 use roundel_base::rng::{Rng, RngExt};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::description::RING_NODE;
 use roundel_wire::ssdp::{Search, Target, Text};
@@ -32,7 +31,7 @@ pub struct Searcher {
     friendly_name: Text,
     user_agent: Text,
     /// For each link, the time of the next search and the searches left in its round.
-    due: Table<LinkKey, (Time, u32)>,
+    due: BTreeMap<LinkKey, (Time, u32)>,
 }
 
 impl Searcher {
@@ -41,7 +40,7 @@ impl Searcher {
         Searcher {
             friendly_name,
             user_agent,
-            due: Table::new(),
+            due: BTreeMap::new(),
         }
     }
 

@@ -34,7 +34,6 @@ use bytes::Bytes;
 use quota::table_bytes;
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::zre::{Beacon, Body, Hello, Message, Uuid};
 
@@ -149,7 +148,7 @@ impl Peer {
 #[derive(Debug)]
 pub struct Network {
     settings: Settings,
-    peers: Table<Uuid, Peer>,
+    peers: BTreeMap<Uuid, Peer>,
     /// Endpoints whose connection failed or ended before a HELLO, and when.
     refused: BTreeMap<SocketAddr, Time>,
     /// Unknown or malformed messages since [`Network::take_skipped`].
@@ -165,7 +164,7 @@ impl Network {
         Network {
             next_beacon: settings.beacons.then_some(now),
             settings,
-            peers: Table::new(),
+            peers: BTreeMap::new(),
             refused: BTreeMap::new(),
             skipped: 0,
             outputs: VecDeque::new(),
@@ -395,7 +394,7 @@ impl Network {
                 expired
             }
         };
-        let peers = self.peers.iter().map(|(_, peer)| due(peer));
+        let peers = self.peers.values().map(due);
         peers.chain(self.next_beacon).min()
     }
 

@@ -13,14 +13,13 @@
 //! As in the program at-once, everything is plain text and unauthenticated, so it is meant for a
 //! LAN or a VPN. No message is treated as a command.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::zre::Uuid;
 use roundel_wire::zre::once::Message;
@@ -80,7 +79,7 @@ pub struct Once {
     groups: Vec<String>,
     /// The string that this board issues as its secret when it is a server. It protects nothing.
     name: String,
-    peers: Table<Uuid, WidePeer>,
+    peers: BTreeMap<Uuid, WidePeer>,
     /// The secret from the server that this bridge has joined.
     secret: String,
 }
@@ -92,7 +91,7 @@ impl Once {
             roles,
             groups,
             name: me.to_string(),
-            peers: Table::new(),
+            peers: BTreeMap::new(),
             secret: String::new(),
         }
     }

@@ -289,8 +289,7 @@ impl Worker {
                 wanted.insert(key, link);
             }
         }
-        wanted.truncate(limit::SSDP_LINKS_MAX);
-        wanted
+        wanted.into_iter().take(limit::SSDP_LINKS_MAX).collect()
     }
 
     /// Drops the links whose address was removed or changed, sending `ssdp:byebye` through their

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Notify;
@@ -25,7 +26,6 @@ use roundel_wire::device::url::Url;
 use super::{BOARD_FIELD, PROGRESS_FIELD, Progress};
 use crate::method::{Outcome, shape::json, unexpected_reply};
 use crate::program::device::Post;
-use crate::rpc::join_all;
 use crate::setting::{Setting, Table};
 use crate::{Failure, Service};
 

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use serde_json::json;
 
 use roundel_base::call::{Call, Reply};
@@ -129,7 +130,7 @@ impl RingAuthority<'_> {
                 request: Topic::Certificate.request(&[]).into(),
             })
         }));
-        let replies = crate::rpc::join_all(calls.into_iter()).await.into_iter();
+        let replies = join_all(calls).await.into_iter();
         let answers = replies.filter_map(|reply| match reply {
             Ok(Reply::Relayed(answer)) => serde_json::from_slice(&answer?).ok(),
             _ => None,

@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use rustls::sign::CertifiedKey;
 use tokio::sync::{Notify, watch};
 
@@ -265,7 +266,7 @@ impl<'a> Failover<'a> {
             request: request.clone(),
         });
         let calls = Vec::from_iter(calls.map(|it| self.service.board.call(it)));
-        let replies = crate::rpc::join_all(calls.into_iter()).await.into_iter();
+        let replies = join_all(calls).await.into_iter();
         let answer = |reply| match reply {
             Ok(Reply::Relayed(answer)) => answer,
             _ => None,

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::access::Caller;
@@ -28,7 +29,6 @@ use crate::Topic;
 use crate::health::Report;
 use crate::program::device::Post;
 use crate::race;
-use crate::rpc::join_all;
 use roundel_base::health::Access;
 use roundel_base::health::{Board, OUTAGE};
 

@@ -12,12 +12,10 @@
 //!
 //! Source: Round's `dest`.
 
-use std::future::{Future, poll_fn};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::Poll;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
@@ -494,37 +492,4 @@ fn redirect(id: Id, endpoint: SocketAddr) -> Failure {
             location,
         },
     )
-}
-
-/// Runs futures concurrently and returns their outputs in order.
-pub async fn join_all<T, F: Future<Output = T>>(futures: impl Iterator<Item = F>) -> Vec<T> {
-    enum Slot<T, F> {
-        Running(Pin<Box<F>>),
-        Done(T),
-    }
-    let mut slots: Vec<Slot<T, F>> = futures.map(|f| Slot::Running(Box::pin(f))).collect();
-    poll_fn(|context| {
-        let mut running = false;
-        for slot in &mut slots {
-            if let Slot::Running(future) = slot {
-                match future.as_mut().poll(context) {
-                    Poll::Ready(output) => *slot = Slot::Done(output),
-                    Poll::Pending => running = true,
-                }
-            }
-        }
-        if running {
-            Poll::Pending
-        } else {
-            Poll::Ready(())
-        }
-    })
-    .await;
-    slots
-        .into_iter()
-        .filter_map(|slot| match slot {
-            Slot::Done(output) => Some(output),
-            Slot::Running(_) => None,
-        })
-        .collect()
 }

@@ -34,7 +34,6 @@ use roundel_base::sync::lock;
 use roundel_security::rnd1::{Party, body_digest};
 use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Params, Request};
 
-pub use destination::join_all;
 use response::{Completed, emit};
 pub(crate) use response::{Dialect, RpcResponse};
 

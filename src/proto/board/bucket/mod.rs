@@ -54,7 +54,6 @@ use roundel_base::limit;
 use roundel_base::merge;
 use roundel_base::object;
 use roundel_base::store::{Change, Load, Loaded, Outcome, StoreError};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::{
@@ -228,7 +227,7 @@ pub(super) struct Operations {
     /// The sum of [`Operation::bytes`] over `running`.
     bytes: usize,
     timers: timer::Timers,
-    slow: Table<Id, Time>,
+    slow: BTreeMap<Id, Time>,
     delegated: delegate::Delegated,
     background: background::Background,
     blocks: file::BlockQueue,

@@ -37,7 +37,7 @@ struct VersionCheck {
 pub(in crate::board) struct VersionChecks {
     tasks: BTreeMap<u64, VersionCheck>,
     /// The blocks that each board was last asked for, and when it last sent one.
-    requested: Table<Id, (BTreeSet<Key>, Time)>,
+    requested: BTreeMap<Id, (BTreeSet<Key>, Time)>,
 }
 
 impl VersionChecks {

@@ -7,14 +7,13 @@ use crate::session::SessionError;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::store::StoreError;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 
 /// Counters and state for status reports, and the time of each board's last liveness change.
 #[derive(Debug, Default)]
 pub(in crate::board) struct Counters {
     pub(in crate::board) counters: BTreeMap<&'static str, u64>,
-    pub(in crate::board) since: Table<Id, Time>,
+    pub(in crate::board) since: BTreeMap<Id, Time>,
     pub(in crate::board) alive: BTreeSet<Id>,
     pub(in crate::board) roster_problem: Option<String>,
 }

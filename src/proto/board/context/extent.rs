@@ -1,12 +1,13 @@
 //! The part of the files' state that other parts need: whether the board is raised, and the filters
 //! in which they note the extents that are in use.
 
+use std::collections::BTreeMap;
+
 use super::Context;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::object::key::is_block;
 use roundel_base::object::{Extent, ExtentFilter, extents_of};
-use roundel_base::table::Table;
 
 /// The state of the files that all parts share.
 #[derive(Debug, Default)]
@@ -16,7 +17,7 @@ pub(in crate::board) struct FileState {
     /// The same for format 4.
     pub(in crate::board) has_history: bool,
     /// A filter for each freeing cycle in progress, by the board that leads it.
-    pub(in crate::board) filters: Table<Id, ExtentFilter>,
+    pub(in crate::board) filters: BTreeMap<Id, ExtentFilter>,
     /// Unused blocks are being dropped. Anti-entropy pauses, or it would copy them back.
     pub(in crate::board) is_freeing: bool,
 }

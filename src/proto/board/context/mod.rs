@@ -26,7 +26,7 @@ pub(in crate::board) use record_walk::RecordWalk;
 pub(in crate::board) use rule::Rule;
 pub(in crate::board) use sync_state::{Leaving, PartitionRecord};
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,7 +51,6 @@ use roundel_base::member::{Contact, IncarnationId, RingMode};
 use roundel_base::pointer::QueryId;
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{Batch, Load, LoadId, StoreId};
-use roundel_base::table::Table;
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Stamp;
 use roundel_wire::peer::PlacementDigest;
@@ -387,7 +386,7 @@ pub(in crate::board) struct Context {
     pub(in crate::board) pointers: Option<Arc<Pointers>>,
     pub(in crate::board) detector: Detector,
     /// The newest established link to each peer.
-    pub(in crate::board) linked: Table<Id, LinkedPeer>,
+    pub(in crate::board) linked: BTreeMap<Id, LinkedPeer>,
     /// Boards that have accepted an outgoing link from this board.
     pub(in crate::board) reached: BTreeSet<Id>,
     /// Mode `partial`: this board has entered the pointer ring.
@@ -458,7 +457,7 @@ impl Context {
             roster_storing: None,
             view: None,
             pointers: None,
-            linked: Table::new(),
+            linked: BTreeMap::new(),
             reached: BTreeSet::new(),
             in_pointer_ring: false,
             is_discarding: false,

@@ -27,7 +27,6 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::object::history::Role;
 use roundel_base::object::{Extent, FileReply, Hold, Usage, extents_of, key};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::Message;
 use roundel_wire::peer::block::{BlockMessage, FreeingStep};
@@ -50,13 +49,13 @@ pub(super) struct Files {
     /// The cycle that this board leads.
     cycle: Option<cycle::Cycle>,
     /// This board's share in each cycle, by the board that leads it.
-    scans: Table<Id, scan::Scan>,
+    scans: BTreeMap<Id, scan::Scan>,
     awaited: awaited::Awaited,
     usage: usage::Survey,
     /// The result of the last survey, and its time.
     last_usage: Option<(Usage, Time)>,
     /// The bytes on each board that was full when it last answered one.
-    full_boards: Table<Id, u64>,
+    full_boards: BTreeMap<Id, u64>,
     /// Extents that this board has written blocks of, but no record yet, with the time of the last
     /// block.
     uncommitted: BTreeMap<Extent, Time>,

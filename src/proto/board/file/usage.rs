@@ -1,7 +1,7 @@
 //! Asks every online storage member how much space files take, and derives the ring's figures.
 //! Calls that arrive meanwhile share the answer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Files;
@@ -12,7 +12,6 @@ use roundel_base::id::Id;
 use roundel_base::integrity::{BoardSpace, FileReplicaChoice, FileReplicas};
 use roundel_base::object::{FileReply, StoreUsage};
 use roundel_base::store::{Load, Loaded, StoreError};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::file::FileMessage;
 
@@ -27,7 +26,7 @@ pub(super) struct Survey {
     /// The calls, each with whether it also asks about replicas.
     calls: Vec<(CallId, bool)>,
     waiting: BTreeSet<Id>,
-    answers: Table<Id, StoreUsage>,
+    answers: BTreeMap<Id, StoreUsage>,
     deadline: Time,
 }
 
@@ -136,8 +135,8 @@ fn reply(replicas: FileReplicas, wants_replicas: bool) -> Reply {
 /// Returns the space on each storage member, and updates the bytes of those that are full.
 fn boards(
     cx: &Context,
-    answers: &Table<Id, StoreUsage>,
-    full: &mut Table<Id, u64>,
+    answers: &BTreeMap<Id, StoreUsage>,
+    full: &mut BTreeMap<Id, u64>,
 ) -> Vec<BoardSpace> {
     full.retain(|id, _| cx.is_member(id) && !answers.contains_key(id));
     let space = |id: Id| {
@@ -158,7 +157,7 @@ fn boards(
 /// Derives the ring's figures.
 fn summarise(
     cx: &Context,
-    answers: &Table<Id, StoreUsage>,
+    answers: &BTreeMap<Id, StoreUsage>,
     boards: Vec<BoardSpace>,
 ) -> FileReplicas {
     let copies = cx.roster.as_ref().map_or(1, |it| it.cluster().copies);

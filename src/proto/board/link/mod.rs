@@ -10,6 +10,7 @@ pub(super) mod session;
 
 pub(super) use route::is_routable;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +24,6 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::Contact;
 use roundel_base::store::StoreId;
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::frame::Frame;
 use roundel_wire::peer::integrity::Side;
@@ -95,8 +95,8 @@ struct SendQueue {
 /// The links of a board.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    pub(super) links: Table<LinkId, Link>,
-    waiting: Table<Id, SendQueue>,
+    pub(super) links: BTreeMap<LinkId, Link>,
+    waiting: BTreeMap<Id, SendQueue>,
     /// Addresses at which this process reached itself.
     own_addresses: Vec<SocketAddr>,
     pub(super) routes: route::Routes,
@@ -144,7 +144,7 @@ impl Links {
         self.own_addresses.contains(remote)
     }
 
-    pub(super) fn check_invariants(&self, linked: &Table<Id, LinkedPeer>) {
+    pub(super) fn check_invariants(&self, linked: &BTreeMap<Id, LinkedPeer>) {
         for (peer, linked) in linked {
             let state = self.links.get(&linked.link).map(|link| &link.state);
             assert!(

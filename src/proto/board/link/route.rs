@@ -11,6 +11,7 @@
 //! board that it knows only from an incoming link. An unreachable board stays in a ring of its own.
 //! Both sides report the reason.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Context, LinkId, Links, Notice, Timer};
@@ -19,7 +20,6 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::health::{Board, Membership, Problem};
 use roundel_base::id::Id;
 use roundel_base::member::{ClusterId, Contact};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::{Message, RingReply};
 
@@ -40,11 +40,11 @@ struct CallBack {
 #[derive(Debug, Default)]
 pub(in crate::board) struct Routes {
     /// Addresses of boards that are not reached at their announced address.
-    overrides: Table<Id, SocketAddr>,
+    overrides: BTreeMap<Id, SocketAddr>,
     /// Call-backs in progress.
-    call_backs: Table<Id, CallBack>,
+    call_backs: BTreeMap<Id, CallBack>,
     /// Boards whose call-back failed, with their contact and the time of the failure.
-    unreached: Table<Id, (Contact, Time)>,
+    unreached: BTreeMap<Id, (Contact, Time)>,
 }
 
 impl Routes {

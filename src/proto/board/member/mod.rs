@@ -33,7 +33,7 @@ mod rollback;
 
 pub(super) use rollback::is_corruption;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,7 +53,6 @@ use roundel_base::member::{Cluster, ClusterId, Contact, Entry, Standing};
 use roundel_base::rate::Backoff;
 use roundel_base::rng::RngExt;
 use roundel_base::store::DAMAGE_EMPTIED;
-use roundel_base::table::Table;
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Stamp;
 use roundel_wire::peer::{Hello, Message, RangePage, RingCall, RingReply, RosterState, Suspicion};
@@ -87,7 +86,7 @@ struct DiscoveredBoard {
 /// The board's membership state.
 #[derive(Debug)]
 pub(in crate::board) struct Membership {
-    discovered: Table<Id, DiscoveredBoard>,
+    discovered: BTreeMap<Id, DiscoveredBoard>,
     since: Time,
     joining: Option<(Id, Time)>,
     /// When this board last learnt of a joining board.
@@ -107,7 +106,7 @@ pub(in crate::board) struct Membership {
     pub(in crate::board) wants_own_ring: bool,
     reconnect: Backoff,
     /// Storage members that were sent a range request, with the time of the latest one.
-    requested: Table<Id, Time>,
+    requested: BTreeMap<Id, Time>,
     /// Storage members that have confirmed sending everything that this board should hold.
     confirmed: BTreeSet<Id>,
     /// The driver requested a stop, so the leave ends with an event even if a call started it.
@@ -142,7 +141,7 @@ pub(in crate::board) struct Membership {
     /// Number of attempts so far to make unknown members prove the current key.
     pub(super) verify_attempts: u32,
     /// The latest timestamp that each board has acknowledged to this one.
-    acknowledged: Table<Id, Stamp>,
+    acknowledged: BTreeMap<Id, Stamp>,
     /// Boards that were in quarantine and are not yet confirmed to hold all their items.
     resyncing: BTreeSet<Id>,
     /// The store has items but no roster entry for this board, as after the loss of its identity.
@@ -160,7 +159,7 @@ pub(super) struct Member {
 impl Default for Membership {
     fn default() -> Self {
         Membership {
-            discovered: Table::new(),
+            discovered: BTreeMap::new(),
             since: Time::ZERO,
             joining: None,
             last_admission: Time::ZERO,
@@ -173,7 +172,7 @@ impl Default for Membership {
             has_new_disk: false,
             wants_own_ring: false,
             reconnect: RECONNECT,
-            requested: Table::new(),
+            requested: BTreeMap::new(),
             confirmed: BTreeSet::new(),
             stopping: false,
             join_deadline: Time::ZERO,
@@ -193,7 +192,7 @@ impl Default for Membership {
             rival_contact: None,
             is_known: false,
             verify_attempts: 0,
-            acknowledged: Table::new(),
+            acknowledged: BTreeMap::new(),
             resyncing: BTreeSet::new(),
             brings_items: false,
         }

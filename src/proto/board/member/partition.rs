@@ -23,11 +23,12 @@
 //! that was written on both sides is reported as a conflict: the later write wins, and the event
 //! names the other.
 
+use std::collections::BTreeMap;
+
 use super::*;
 use crate::board::context::{PartitionRecord, Rejoin};
 use roundel_base::item::Key;
 use roundel_base::merge;
-use roundel_base::table::Table;
 use roundel_base::version::{Stamp, Version};
 
 /// Writes up to this long before a member was detected as offline may not have reached it.
@@ -47,7 +48,7 @@ struct PartitionSpan {
 pub(super) struct PartitionState {
     /// Boards that have not yet confirmed all writes made during the partition.
     pub(super) unconfirmed: BTreeSet<Id>,
-    spans: Table<Id, PartitionSpan>,
+    spans: BTreeMap<Id, PartitionSpan>,
     conflicts: BTreeSet<(Key, Stamp)>,
 }
 

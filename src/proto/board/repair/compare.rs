@@ -30,7 +30,6 @@ use roundel_base::cell::{Cell, CellSet};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::store::{Load, Loaded, StoreError};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_base::tree::Tree;
 use roundel_wire::peer::block::{BlockMessage, Blocks, Comparing};
@@ -116,7 +115,7 @@ pub(in crate::board) struct AntiEntropy {
     /// The peer and cells that differed in a periodic comparison and await a recheck.
     suspected: Option<(Id, CellSet)>,
     /// Cache of the cells shared with each peer, valid for the roster with this digest.
-    shared: (PlacementDigest, Table<Id, Arc<SharedCells>>),
+    shared: (PlacementDigest, BTreeMap<Id, Arc<SharedCells>>),
     /// The peer and time of the last periodic comparison. The next peer follows in id order.
     last: Option<(Id, Time)>,
 }

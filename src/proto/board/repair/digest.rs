@@ -1,9 +1,10 @@
 //! Compares the digests that another board has sent with this board's hash tree.
 
+use std::collections::BTreeMap;
+
 use roundel_base::cell::{Cell, CellSet};
 use roundel_base::limit;
 use roundel_base::range::KeyRange;
-use roundel_base::table::Table;
 use roundel_base::tree::{NodeDigest, Sum, Tree};
 use roundel_wire::peer::block::Blocks;
 use roundel_wire::peer::{BlockCells, SyncResponse};
@@ -34,7 +35,7 @@ pub(super) fn compare_cells(tree: &Tree, shared: &CellSet, theirs: &[BlockCells]
     let mut differing = Vec::new();
     for (block, cells) in theirs.iter().take(limit::SYNC_BLOCKS_MAX) {
         let cell = |low: u8| Cell(u16::from(*block) << 8 | u16::from(low));
-        let theirs: Table<Cell, ShortDigest> =
+        let theirs: BTreeMap<Cell, ShortDigest> =
             cells.iter().map(|(low, sum)| (cell(*low), *sum)).collect();
         let numbers = (0..=u8::MAX).map(cell);
         differing.extend(numbers.filter(|cell| {
@@ -47,8 +48,8 @@ pub(super) fn compare_cells(tree: &Tree, shared: &CellSet, theirs: &[BlockCells]
 
 /// Returns the blocks that one side lacks or whose digests differ.
 pub(super) fn differing_blocks(mine: &[(u8, NodeDigest)], theirs: &[(u8, ShortDigest)]) -> Vec<u8> {
-    let mine: Table<u8, ShortDigest> = short_blocks(mine).into_iter().collect();
-    let theirs: Table<u8, ShortDigest> = theirs.iter().copied().collect();
+    let mine: BTreeMap<u8, ShortDigest> = short_blocks(mine).into_iter().collect();
+    let theirs: BTreeMap<u8, ShortDigest> = theirs.iter().copied().collect();
     let all = 0..=u8::MAX;
     all.filter(|block| mine.get(block) != theirs.get(block))
         .collect()

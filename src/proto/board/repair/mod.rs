@@ -62,7 +62,6 @@ use roundel_base::object::BLOCK_BYTES;
 use roundel_base::object::key::is_block;
 use roundel_base::range::KeyRange;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::{Message, RangePage, ReplicaWrite, WriteResult};
@@ -131,7 +130,7 @@ struct Pass {
     survey: bool,
     /// Every board is a replica of every item, so the statistics are known without a survey.
     holds_all: bool,
-    targets: Table<Id, OfferScope>,
+    targets: BTreeMap<Id, OfferScope>,
     /// Targets that will have all their items from this board when the pass ends.
     complete: BTreeSet<Id>,
     failed: BTreeSet<Id>,
@@ -163,17 +162,17 @@ pub(in crate::board) struct Handoff {
     wanted: bool,
     pass: Option<Pass>,
     discard: Option<discard::Discard>,
-    requesters: Table<Id, u64>,
+    requesters: BTreeMap<Id, u64>,
     /// Boards that need a comparison.
     lagging: BTreeSet<Id>,
     /// Boards whose comparison is in progress.
     comparing: BTreeSet<Id>,
     /// Boards whose comparison failed in this round.
-    not_compared: Table<Id, CompareError>,
+    not_compared: BTreeMap<Id, CompareError>,
     /// Boards that were compared in all cells, for the next pass.
     compared: BTreeSet<Id>,
     /// The keys in which each board differs.
-    differing: Table<Id, Difference>,
+    differing: BTreeMap<Id, Difference>,
     /// The next pass is a survey.
     survey: bool,
     /// Number of hints stored since the last survey.

@@ -11,7 +11,7 @@ impl Repair {
             return;
         };
         let view = pass.view.clone();
-        let mut lists: Table<Id, Vec<usize>> = Table::new();
+        let mut lists: BTreeMap<Id, Vec<usize>> = BTreeMap::new();
         for (position, offered) in pass.page.iter().enumerate() {
             for peer in &offered.unconfirmed {
                 if cx.is_online(peer) && !pass.failed.contains(peer) {

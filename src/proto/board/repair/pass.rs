@@ -1,16 +1,17 @@
 //! One handoff pass over the local items. Page by page, each item is classified and offered. A
 //! displaced item is dropped once it is safe on its replicas.
 
+use std::collections::BTreeMap;
+
 use super::*;
 use roundel_base::call::EVERY_ITEM;
-use roundel_base::table::Table;
 
 impl Repair {
     pub(super) fn begin_pass(&mut self, cx: &mut Context, view: Arc<View>) {
         let survey = std::mem::take(&mut self.handoff.survey) || !view.is_comparable();
         let holds_all = survey && self.holds_all(cx, &view);
         let survey = survey && !holds_all;
-        let mut targets = Table::new();
+        let mut targets = BTreeMap::new();
         let not_compared = std::mem::take(&mut self.handoff.not_compared);
         if view.is_comparable() {
             for peer in not_compared.keys() {

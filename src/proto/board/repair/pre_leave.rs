@@ -12,7 +12,7 @@ use super::*;
 pub(in crate::board) struct PreLeave {
     /// Boards whose comparison has not ended.
     pending: BTreeSet<Id>,
-    equal: Table<Id, CellSet>,
+    equal: BTreeMap<Id, CellSet>,
     /// Cells that were written to since the comparisons began.
     touched: CellSet,
 }
@@ -55,7 +55,7 @@ impl Repair {
         let is_comparable = cx.view().is_some_and(|view| view.is_comparable());
         self.handoff.pre_leave = Some(PreLeave {
             pending: others.iter().copied().collect(),
-            equal: Table::new(),
+            equal: BTreeMap::new(),
             touched: CellSet::empty(),
         });
         if !is_comparable || others.is_empty() {

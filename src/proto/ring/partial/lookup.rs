@@ -5,11 +5,10 @@
 //! it is the point's successor, or name a nearer board. A board that does not reply counts as dead
 //! for this lookup only, so a lookup succeeds while pointers still refer to failed boards.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundel_base::id::Id;
 use roundel_base::pointer::{Reply, Request};
-use roundel_base::table::Table;
 
 /// The limit on requests per lookup. It allows for a whole successor list and finger table to be
 /// dead several times over.
@@ -48,7 +47,7 @@ pub(super) struct Lookup {
     point: Id,
     path: Vec<Id>,
     /// Boards not yet queried, by their distance to the point.
-    frontier: Table<Id, Id>,
+    frontier: BTreeMap<Id, Id>,
     seen: BTreeSet<Id>,
     dead: BTreeSet<Id>,
     /// Candidates for the point's successor; the last is queried next.
@@ -64,7 +63,7 @@ impl Lookup {
         let mut lookup = Lookup {
             point,
             path: vec![originator],
-            frontier: Table::new(),
+            frontier: BTreeMap::new(),
             seen: BTreeSet::new(),
             dead: BTreeSet::new(),
             candidates: Vec::new(),

@@ -53,7 +53,6 @@ pub use self::lookup::Found;
 use self::lookup::{Lookup, LookupAction, distance};
 use roundel_base::id::Id;
 pub use roundel_base::pointer::{QueryId, Reply, Request};
-use roundel_base::table::Table;
 
 /// The limit on closer boards in the reply to a lookup step: a successor list and the nearest
 /// fingers.
@@ -113,7 +112,7 @@ pub struct Partial {
     /// Nearest first; never contains this board.
     successors: Vec<Id>,
     /// Fingers by exponent; only those beyond the successor list.
-    fingers: Table<u32, Id>,
+    fingers: BTreeMap<u32, Id>,
     finger_next: u32,
     joining: Option<Vec<Id>>,
     stabilising: bool,
@@ -138,7 +137,7 @@ impl Partial {
             is_member: false,
             predecessor: None,
             successors: Vec::new(),
-            fingers: Table::new(),
+            fingers: BTreeMap::new(),
             finger_next: 0,
             joining: None,
             stabilising: false,
@@ -244,7 +243,7 @@ impl Partial {
     }
 
     /// Returns the fingers beyond the successor list, by exponent.
-    pub fn fingers(&self) -> &Table<u32, Id> {
+    pub fn fingers(&self) -> &BTreeMap<u32, Id> {
         &self.fingers
     }
 
@@ -395,7 +394,7 @@ impl Partial {
         let known = self.successors.iter().chain(self.fingers.values());
         let known = known.chain(&self.predecessor);
         let between = known.filter(|id| id.is_in_open(&self.me, point));
-        let nearest: Table<Id, Id> = between.map(|id| (distance(id, point), *id)).collect();
+        let nearest: BTreeMap<Id, Id> = between.map(|id| (distance(id, point), *id)).collect();
         Reply::Step {
             owners,
             closer: nearest.into_values().take(STEP_NAMES_MAX).collect(),
