@@ -8,7 +8,7 @@ use crate::time::Time;
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     /// The time by which the units so far would have passed at the rate.
-    pub(crate) paid_until: Time,
+    paid_until: Time,
     /// Units that take this long at the rate may pass at once.
     burst: Duration,
 }
@@ -26,8 +26,14 @@ impl Pace {
         self.spend(now, time);
     }
 
-    pub(crate) fn spend(&mut self, now: Time, time: Duration) {
+    /// Counts something that takes `time` at the rate.
+    pub fn spend(&mut self, now: Time, time: Duration) {
         self.paid_until = self.paid_until.max(now) + time;
+    }
+
+    /// Returns the time from which a whole burst may pass again.
+    pub fn full_at(&self) -> Time {
+        self.paid_until
     }
 
     /// Returns the time from which more may pass.

@@ -37,7 +37,7 @@ impl TokenBucket {
 
     /// Returns the time from which a whole burst is allowed again.
     pub fn full_at(&self) -> Time {
-        self.pace.paid_until
+        self.pace.full_at()
     }
 }
 

@@ -67,7 +67,7 @@ impl Default for ResticFrontEnd {
     fn default() -> Self {
         ResticFrontEnd {
             sessions: session::Sessions::default(),
-            attempts: Mutex::default(),
+            attempts: Mutex::new(unlock::Attempts::new()),
             openings: Arc::new(Semaphore::new(1)),
             downloads: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
             listings: Arc::new(Semaphore::new(LISTINGS_MAX)),

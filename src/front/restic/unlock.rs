@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
+use roundel_base::pace::Pace;
 use roundel_base::time::Time;
 
 use roundel_runtime::background::{core_count, in_pool};
@@ -28,18 +29,20 @@ const ATTEMPT_PERIOD: Duration = Duration::from_secs(60);
 /// The job's password has this many groups of four hex digits.
 const GROUPS: usize = 6;
 
-/// The wrong passwords for all backups of a board, as a leaky bucket.
-#[derive(Default)]
-pub(crate) struct Attempts {
-    /// The time at which all of them are forgotten.
-    empty_at: Time,
-}
+/// The rate of wrong passwords for all backups of a board.
+pub(crate) struct Attempts(Pace);
 
 impl Attempts {
+    pub(crate) fn new() -> Self {
+        Attempts(Pace::new(
+            Time::ZERO,
+            ATTEMPT_PERIOD * (ATTEMPTS_AT_ONCE - 1),
+        ))
+    }
+
     /// Checks that another password may be tried.
     pub(crate) fn check(&self, now: Time) -> Result<(), Error> {
-        let allowed = ATTEMPT_PERIOD * (ATTEMPTS_AT_ONCE - 1);
-        match self.empty_at.since(now).saturating_sub(allowed) {
+        match self.0.ready_at().since(now) {
             Duration::ZERO => Ok(()),
             wait => Err(Error::TooManyAttempts {
                 wait_s: wait.as_secs() + 1,
@@ -48,7 +51,7 @@ impl Attempts {
     }
 
     pub(crate) fn count_failure(&mut self, now: Time) {
-        self.empty_at = self.empty_at.max(now) + ATTEMPT_PERIOD;
+        self.0.spend(now, ATTEMPT_PERIOD);
     }
 }
 
@@ -142,7 +145,7 @@ mod tests {
 
     #[test]
     fn ten_wrong_passwords_pass_and_then_one_each_minute() {
-        let (mut attempts, mut now) = (Attempts::default(), Time::ZERO + 99 * ATTEMPT_PERIOD);
+        let (mut attempts, mut now) = (Attempts::new(), Time::ZERO + 99 * ATTEMPT_PERIOD);
         for allowed in [10, 1, 1] {
             for _ in 0..allowed {
                 assert_eq!(attempts.check(now), Ok(()));

@@ -51,13 +51,13 @@ impl Streak {
 
 /// The failure streaks of a rule and of its keys.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
+pub(super) struct Streaks {
     /// The streak over all runs. For a trigger on keys it is only reported, and delays nothing.
     overall: Streak,
     keys: BTreeMap<Key, Streak>,
 }
 
-impl Backoff {
+impl Streaks {
     /// Records the failure of a run that became due at `due`.
     pub(super) fn fail(&mut self, now: Time, key: Option<&Key>, due: Time) {
         let Some(key) = key else {

@@ -46,7 +46,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use self::backoff::Backoff;
+use self::backoff::Streaks;
 pub use self::delay::DelayError;
 use self::delay::Delays;
 use self::persist::StoredTimer;
@@ -113,7 +113,7 @@ struct Rule {
     /// The first online boards in the rule's order.
     order: Vec<Id>,
     countdown: Countdown,
-    backoff: Backoff,
+    backoff: Streaks,
     /// The service has reported the rule's method as `parallel` since it was last edited.
     is_parallel: bool,
     /// When the rule's queue last overflowed, on any board.
@@ -406,7 +406,7 @@ impl Scheduler {
             schedule: schedule.clone(),
             order: self.ranked(name),
             countdown: Countdown::default(),
-            backoff: Backoff::default(),
+            backoff: Streaks::default(),
             is_parallel: false,
             overflowed: None,
             postponed: None,
@@ -430,7 +430,7 @@ impl Scheduler {
         if callees != self.callees {
             self.callees = callees;
             for rule in self.rules.values_mut() {
-                (rule.backoff, rule.is_parallel) = (Backoff::default(), false);
+                (rule.backoff, rule.is_parallel) = (Streaks::default(), false);
             }
         }
     }

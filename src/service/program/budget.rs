@@ -7,86 +7,68 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roundel_base::limit;
+use roundel_base::pace::Pace;
 use roundel_base::time::Time;
 
 /// The time in which an empty bucket refills.
 const PERIOD: Duration = Duration::from_secs(60);
-
-/// A token bucket, as the amount that was taken and is not yet refilled at `since`.
-#[derive(Clone, Copy, Debug, Default)]
-struct Bucket {
-    taken: Duration,
-    since: Time,
-}
-
-impl Bucket {
-    /// Returns the amount still outstanding at `now`, for a bucket of capacity `size`.
-    fn level(&self, now: Time, size: Duration) -> Duration {
-        let refilled = size.mul_f64(now.since(self.since).as_secs_f64() / PERIOD.as_secs_f64());
-        self.taken.saturating_sub(refilled)
-    }
-
-    fn take(&mut self, now: Time, size: Duration, amount: Duration) {
-        *self = Bucket {
-            taken: self.level(now, size) + amount,
-            since: now,
-        };
-    }
-}
+/// The part of [`PERIOD`] that one write takes.
+const WRITE: Duration =
+    Duration::from_millis(PERIOD.as_millis() as u64 / limit::SCRIPT_WRITES_PER_MINUTE as u64);
+/// Writes or requests that must be left for a queued run to begin: enough for most runs to finish.
+const RESERVE: u32 = 8;
 
 /// The buckets of each definition. Posted jobs share one set.
 #[derive(Debug, Default)]
 pub(super) struct Budgets {
-    cpu: BTreeMap<String, Bucket>,
-    writes: BTreeMap<String, Bucket>,
+    cpu: Buckets,
+    writes: Buckets,
 }
 
-/// The cost of one write in a write bucket.
-const WRITE: Duration = Duration::from_secs(1);
-
-/// Writes or requests that must be left for a queued run to begin: enough for most runs to finish.
-const RESERVE: u32 = 8;
+#[derive(Debug, Default)]
+struct Buckets(BTreeMap<String, Pace>);
 
 impl Budgets {
     /// Returns whether a bucket of writes or requests has enough left for another run.
     pub(super) fn has_reserve(&self, now: Time, name: &str) -> bool {
-        let size = WRITE * limit::SCRIPT_WRITES_PER_MINUTE;
-        let bucket = self.writes.get(name);
-        bucket.is_none_or(|bucket| bucket.level(now, size) + WRITE * RESERVE <= size)
+        self.writes.left(now, name) >= WRITE * RESERVE
     }
 
     /// Returns whether a definition has processor time left.
     pub(super) fn may_run(&self, now: Time, name: &str) -> bool {
-        let size = limit::SCRIPT_CPU_PER_MINUTE;
-        let bucket = self.cpu.get(name);
-        bucket.is_none_or(|bucket| bucket.level(now, size) < size)
+        !self.cpu.left(now, name).is_zero()
     }
 
     /// Charges a definition for the processor time of a run.
     pub(super) fn charge_cpu(&mut self, now: Time, name: &str, cpu: Duration) {
-        let size = limit::SCRIPT_CPU_PER_MINUTE;
-        prune_full(&mut self.cpu, now, size);
-        let bucket = self.cpu.entry(name.to_owned()).or_default();
-        bucket.take(now, size, cpu);
+        let share = cpu.div_duration_f64(limit::SCRIPT_CPU_PER_MINUTE);
+        self.cpu.spend(now, name, PERIOD.mul_f64(share));
     }
 
     /// Charges a definition for one write or device request. Returns `false` if it has none left.
     pub(super) fn try_charge_write(&mut self, now: Time, name: &str) -> bool {
-        let size = WRITE * limit::SCRIPT_WRITES_PER_MINUTE;
-        prune_full(&mut self.writes, now, size);
-        let bucket = self.writes.entry(name.to_owned()).or_default();
-        let is_left = bucket.level(now, size) + WRITE <= size;
+        let is_left = self.writes.left(now, name) >= WRITE;
         if is_left {
-            bucket.take(now, size, WRITE);
+            self.writes.spend(now, name, WRITE);
         }
         is_left
     }
 }
 
-/// Bounds the map by dropping full buckets, which are equivalent to unused ones.
-fn prune_full(buckets: &mut BTreeMap<String, Bucket>, now: Time, size: Duration) {
-    if buckets.len() > limit::DEFINED_NAMES_MAX {
-        buckets.retain(|_, bucket| !bucket.level(now, size).is_zero());
+impl Buckets {
+    /// Returns the part of [`PERIOD`] that a definition has not spent.
+    fn left(&self, now: Time, name: &str) -> Duration {
+        let full_at = self.0.get(name).map_or(now, Pace::full_at);
+        PERIOD.saturating_sub(full_at.since(now))
+    }
+
+    fn spend(&mut self, now: Time, name: &str, time: Duration) {
+        // A full bucket is equivalent to an unused one.
+        if self.0.len() > limit::DEFINED_NAMES_MAX {
+            self.0.retain(|_, it| it.full_at() > now);
+        }
+        let entry = self.0.entry(name.to_owned());
+        entry.or_insert(Pace::new(now, PERIOD)).spend(now, time);
     }
 }
 

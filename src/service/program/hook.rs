@@ -17,6 +17,7 @@ use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::merge::{self, MergeError};
+use roundel_base::rate::TokenBucket;
 use roundel_base::strong::is_strong;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
@@ -45,8 +46,7 @@ pub(super) type Usages = BTreeMap<Id, Usage>;
 pub(super) struct Usage {
     count: u64,
     last: Time,
-    /// The time at which the full burst is available again.
-    refilled_at: Time,
+    rate: TokenBucket,
 }
 
 impl Service {
@@ -72,16 +72,11 @@ impl Service {
         let usage = usages.entry(hook.digest).or_insert(Usage {
             count: 0,
             last: now,
-            refilled_at: now,
+            rate: TokenBucket::new(BURST_MAX, REQUEST_INTERVAL),
         });
-        let refilled_at = usage.refilled_at.max(now) + REQUEST_INTERVAL;
-        let is_admitted = refilled_at <= now + REQUEST_INTERVAL * BURST_MAX;
+        let is_admitted = usage.rate.take(now);
         if is_admitted {
-            *usage = Usage {
-                count: usage.count + 1,
-                last: now,
-                refilled_at,
-            };
+            (usage.count, usage.last) = (usage.count + 1, now);
         }
         is_admitted
     }

@@ -22,7 +22,7 @@ use super::import::{self, Addition, Naming, Plan, RingTag};
 use super::lookup::{Answer, KEYS_MAX, Lookup};
 use super::survey::Purpose;
 use super::verdict::{Verdict, judge};
-use super::{Backoff, Integrity, KEEP_HOURS, replica_count};
+use super::{Integrity, KEEP_HOURS, Retry, replica_count};
 use crate::board::context::{
     AsideReason, Context, DataLoad, DataStore, LoadPurpose, Notice, Phase, StorePurpose,
 };
@@ -88,7 +88,7 @@ pub(super) struct Review {
     pub(super) lookup: Lookup,
     /// A goal other than [`Goal::Decide`] that has not been reached.
     pub(super) requested: Option<Goal>,
-    pub(super) retry: Backoff,
+    pub(super) retry: Retry,
     /// Records were restored that the other replicas have not been offered.
     has_restored: bool,
     /// Some record has had to wait for about twice [`WAIT_TIME`].
@@ -445,7 +445,7 @@ impl Integrity {
         self.review.requested.take_if(|goal| *goal == pass.goal);
         let (is_at_origin, ledger) = (self.is_at_origin(cx), &mut self.ledger);
         let kept_before = std::mem::replace(&mut ledger.aside_count, pass.left);
-        self.review.has_waited = pass.has_waiting && self.review.retry.delay >= WAIT_TIME;
+        self.review.has_waited = pass.has_waiting && self.review.retry.delay() >= WAIT_TIME;
         self.kept.request(cx, pass.left > 0 && !pass.has_waiting);
         if pass.has_waiting {
             self.review.retry.schedule(cx.now.time);
@@ -467,7 +467,7 @@ impl Integrity {
             }
             ledger.removed_meanwhile.clear();
             (ledger.taken_from, ledger.parted_at) = (None, None);
-            self.reminder = Backoff::default();
+            self.reminder = Retry::default();
         }
         if pass.left == 0 {
             self.ledger.kept_until = None;

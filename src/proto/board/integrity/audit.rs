@@ -33,6 +33,7 @@ use roundel_base::item::{Item, Key};
 use roundel_base::limit;
 use roundel_base::object::history::{self, VersionId};
 use roundel_base::object::{BLOCK_BYTES, Extent, Part, key};
+use roundel_base::rate::Backoff;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
@@ -143,7 +144,7 @@ pub(super) struct Audit {
     pub(super) offline: LostFiles,
     pub(super) gaps: Gaps,
     requested: Option<Time>,
-    retry_delay: Duration,
+    retries: u32,
     walk: Option<Walk>,
 }
 
@@ -469,12 +470,11 @@ impl Integrity {
             || (audit.offline.count > 0 && !cx.online_storage_peers().is_empty());
         match walk.is_incomplete && may_change && is_member(cx) {
             true => {
-                audit.retry_delay = (audit.retry_delay * 2).clamp(DELAY, HOUR);
-                audit
-                    .requested
-                    .get_or_insert(cx.now.time + audit.retry_delay);
+                let delay = Backoff::new(DELAY, HOUR).after(audit.retries);
+                audit.retries = audit.retries.saturating_add(1);
+                audit.requested.get_or_insert(cx.now.time + delay);
             }
-            false => audit.retry_delay = Duration::ZERO,
+            false => audit.retries = 0,
         }
         audit.lacks_blocks &= walk.lacks_blocks || walk.is_incomplete || audit.requested.is_some();
         let (old, new) = (&audit.lost, &mut walk.found);

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use super::horizon::{IN_SYNC, VOID};
-use super::{Backoff, Integrity};
+use super::{Integrity, Retry};
 use crate::board::context::{AsideReason, Context, Notice, Phase, Timer};
 use roundel_base::call::Risk;
 use roundel_base::health::Problem;
@@ -143,7 +143,7 @@ impl Integrity {
         let has_yielded = matches!(self.ledger.undecided, Some(AsideReason::Yielded(_)));
         cx.data.awaits_ring = self.ledger.newest_aside.is_some() && !has_yielded;
         // The answers that an import waits for may in turn wait for the end of the join.
-        let is_importing = self.is_foreign(cx) && self.review.retry.delay < IMPORT_DELAY_MAX;
+        let is_importing = self.is_foreign(cx) && self.review.retry.delay() < IMPORT_DELAY_MAX;
         if std::mem::replace(&mut cx.data.is_importing, is_importing) && !is_importing {
             cx.rearm(cx.now.time, Timer::RequestRanges);
         }
@@ -218,7 +218,7 @@ impl Integrity {
     pub(super) fn request_evidence(&mut self, cx: &mut Context) {
         let peers = self.unconfirmed(cx);
         if peers.is_empty() {
-            self.reminder = Backoff::default();
+            self.reminder = Retry::default();
             return;
         } else if self.reminder.is_waiting(cx.now.time) {
             return;

@@ -8,7 +8,7 @@
 //! from its items. That needs all live records, since two files may share a block.
 
 use super::aside::{compare_again, is_member};
-use super::{Backoff, Integrity};
+use super::{Integrity, Retry};
 use crate::board::context::{Context, DataLoad, LoadPurpose, Notice, Rule};
 use roundel_base::integrity::{Finding, ScrubStep};
 use roundel_base::store::{Load, Loaded, StoreError};
@@ -23,7 +23,7 @@ pub(super) struct KeptBlocks {
     is_mixed: bool,
     is_apart: bool,
     bytes: u64,
-    pub(super) retry: Backoff,
+    pub(super) retry: Retry,
 }
 
 impl KeptBlocks {

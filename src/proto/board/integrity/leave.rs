@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::survey::Purpose;
-use super::{Backoff, Integrity};
+use super::{Integrity, Retry};
 use crate::board::context::{Context, Leaving, Notice, Rule};
 use roundel_base::call::Unavailability;
 use roundel_base::id::Id;
@@ -28,7 +28,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 pub(super) struct Leave {
     /// `Scrub`, then `Report` until the scrubs have ended, then `ProbeWrite`.
     action: Action,
-    pub(super) poll: Backoff,
+    pub(super) poll: Retry,
 }
 
 impl Integrity {
@@ -48,7 +48,7 @@ impl Integrity {
     fn ask_receivers(&mut self, cx: &mut Context, action: Action) {
         self.leave = Some(Leave {
             action: action.clone(),
-            poll: Backoff::default(),
+            poll: Retry::default(),
         });
         self.begin_survey(cx, Purpose::Leave, action);
     }
@@ -94,8 +94,8 @@ impl Integrity {
                 leave.action = Action::Report;
                 cx.notify(Notice::LeaveProgress);
             }
-            leave.poll.delay = leave.poll.delay.min(POLL_INTERVAL_MAX / 2);
             leave.poll.schedule(cx.now.time);
+            leave.poll.due = leave.poll.due.min(Some(cx.now.time + POLL_INTERVAL_MAX));
             self.leave = Some(leave);
             return;
         };

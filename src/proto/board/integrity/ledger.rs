@@ -14,7 +14,7 @@ use super::horizon::IN_SYNC;
 use super::import::Import;
 use super::scrub::Position;
 use super::wear::Wear;
-use super::{Backoff, Integrity};
+use super::{Integrity, Retry};
 use crate::board::context::{AsideReason, Context, DataStore, PartitionRecord, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::integrity::META_INTEGRITY;
@@ -127,7 +127,7 @@ pub(super) struct Origin {
 #[derive(Debug, Default)]
 pub(super) struct Saved {
     bytes: Bytes,
-    pub(super) retry: Backoff,
+    pub(super) retry: Retry,
 }
 
 impl Integrity {
@@ -168,7 +168,7 @@ impl Integrity {
         self.saved.retry.due = None;
         let bytes = postcard::to_vec(&self.ledger).expect("the ledger can be serialized");
         if bytes == self.saved.bytes || cx.is_diskless() {
-            self.saved.retry = Backoff::default();
+            self.saved.retry = Retry::default();
             return;
         }
         self.saved.bytes = bytes.into();
@@ -198,7 +198,7 @@ impl Integrity {
 
     pub(super) fn on_saved(&mut self, cx: &Context, is_stored: bool) {
         if is_stored {
-            self.saved.retry.delay = Default::default();
+            self.saved.retry.count = 0;
         } else {
             self.saved.bytes.clear();
             self.save_soon(cx);

@@ -16,7 +16,7 @@
 use super::aside::{Goal, is_member};
 use super::horizon::Testimony;
 use super::ledger::Cause;
-use super::{Backoff, Integrity, KEEP_HOURS};
+use super::{Integrity, KEEP_HOURS, Retry};
 use crate::board::context::{Context, Notice, Rule, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::integrity::{DiskEvent, Dismissal, ScrubStep};
@@ -139,7 +139,7 @@ impl Integrity {
         if !is_repaired {
             self.note_loss();
         }
-        self.reminder = Backoff::default();
+        self.reminder = Retry::default();
         self.audit.request(cx);
         self.save(cx);
     }

@@ -68,6 +68,7 @@ use roundel_base::integrity::{
 };
 use roundel_base::member::IncarnationId;
 use roundel_base::pair::META_WRITTEN_LOST;
+use roundel_base::rate::Backoff;
 use roundel_base::store::{Loaded, StoreError};
 use roundel_base::time::Time;
 
@@ -75,7 +76,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// Hours of running time for which doubtful records, blocks and damaged databases are kept.
 const KEEP_HOURS: u32 = 30 * 24;
 /// The first and the longest delay before something that had no result is tried again.
-const RETRY_TIMES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+const RETRY_DELAYS: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
 /// The state of the integrity part.
 #[derive(Debug, Default)]
@@ -101,7 +102,7 @@ pub(super) struct Integrity {
     takeover: Option<takeover::Takeover>,
     leave: Option<leave::Leave>,
     /// Paces the requests for missing evidence.
-    reminder: Backoff,
+    reminder: Retry,
     /// The end of the current hour of running time; `None` until the store is open.
     next_hour: Option<Time>,
     /// The time for which the timer is armed.
@@ -110,15 +111,22 @@ pub(super) struct Integrity {
 
 /// A retry whose delay doubles.
 #[derive(Debug, Default)]
-struct Backoff {
+struct Retry {
     due: Option<Time>,
-    delay: Duration,
+    /// The retries that were scheduled since the last success.
+    count: u32,
 }
 
-impl Backoff {
+impl Retry {
     fn schedule(&mut self, now: Time) {
-        self.delay = (self.delay * 2).clamp(RETRY_TIMES.0, RETRY_TIMES.1);
-        self.due = Some(now + self.delay);
+        self.count = self.count.saturating_add(1);
+        self.due = Some(now + self.delay());
+    }
+
+    /// Returns the delay of the last retry, or zero before the first.
+    fn delay(&self) -> Duration {
+        let earlier = self.count.checked_sub(1);
+        earlier.map_or(Duration::ZERO, |it| RETRY_DELAYS.after(it))
     }
 
     fn is_waiting(&self, now: Time) -> bool {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::aside::is_member;
 use super::horizon::IN_SYNC;
 use super::ledger::Ledger;
-use super::{Backoff, Integrity};
+use super::{Integrity, Retry};
 use crate::board::context::{
     AsideReason, Context, DataLoad, FormerStore, LoadPurpose, PartitionRecord, Phase,
 };
@@ -50,7 +50,7 @@ pub(super) struct Takeover {
     is_active: bool,
     is_running: bool,
     failures: u32,
-    pub(super) retry: Backoff,
+    pub(super) retry: Retry,
 }
 
 fn identify(rows: &[(Bytes, Bytes)]) -> Option<Source> {
