@@ -6,12 +6,15 @@
 //! 1.0.
 
 use quick_xml::XmlVersion;
-use quick_xml::escape::{EscapeError, ParseCharRefError, escape, partial_escape, unescape};
-use quick_xml::events::{BytesRef, BytesStart, Event};
+use quick_xml::escape::{escape, partial_escape, unescape};
+use quick_xml::events::BytesStart;
 use quick_xml::name::{NamespaceResolver, Prefix, ResolveResult};
-use quick_xml::reader::NsReader;
 
 use roundel_base::limit;
+
+mod reader;
+
+pub use reader::{Reader, Token};
 
 /// The namespace of the prefix `xml`. No other prefix may be bound to it (Namespaces in XML 1.0
 /// §3).
@@ -162,8 +165,7 @@ impl Element {
             return Err(XmlError::TooLong { got: bytes.len() });
         }
         let text = checked_text(std::str::from_utf8(bytes).map_err(|_| XmlError::Encoding)?)?;
-        let mut reader = NsReader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
-        reader.config_mut().expand_empty_elements = true;
+        let mut reader = Reader::new(text);
         let mut parsed_bytes = 0;
         let mut charge = |namespace: &str| {
             parsed_bytes += node_bytes(namespace);
@@ -172,24 +174,16 @@ impl Element {
                 false => Ok(()),
             }
         };
-        loop {
-            match reader.read_event().map_err(|_| XmlError::Malformed)? {
-                Event::Start(start) => {
+        while let Some(token) = reader.next_token()? {
+            match token {
+                Token::Open(start) => {
                     builder.open(parse_start_tag(reader.resolver(), &start, &mut charge)?)?
                 }
-                Event::End(_) => builder.close()?,
-                Event::Text(text) => builder.text(&text.xml10_content())?,
-                Event::CData(data) => builder.text(&data.xml10_content())?,
-                Event::GeneralRef(entity) => {
-                    let mut buffer = [0; 4];
-                    let found = resolve_reference(&entity).ok_or(XmlError::Malformed)?;
-                    builder.text(checked_text(found.encode_utf8(&mut buffer))?)?;
-                }
-                Event::DocType(_) => return Err(XmlError::DocType),
-                Event::Eof => return builder.root.ok_or(XmlError::Malformed),
-                Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => {}
+                Token::Close => builder.close()?,
+                Token::Text(text) => builder.text(checked_text(&text)?)?,
             }
         }
+        builder.root.ok_or(XmlError::Malformed)
     }
 
     /// Encodes the document as UTF-8, with an XML declaration.
@@ -280,18 +274,6 @@ pub fn push_text(out: &mut String, text: &str) -> Result<(), char> {
         }
     }
     Ok(())
-}
-
-/// Returns the character that a reference stands for, even if XML forbids it, unless that is NUL.
-pub fn resolve_reference(reference: &BytesRef<'_>) -> Option<char> {
-    match reference.resolve_char_ref() {
-        Ok(None) => predefined_entity(&reference.xml10_content()),
-        Ok(found) => found,
-        Err(quick_xml::Error::Escape(EscapeError::InvalidCharRef(
-            ParseCharRefError::IllegalCharacter(code @ 1..),
-        ))) => char::from_u32(code),
-        Err(_) => None,
-    }
 }
 
 /// Whether XML allows the character (XML 1.0 §2.2, Char).

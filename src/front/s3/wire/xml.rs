@@ -1,17 +1,14 @@
 //! The XML of S3, read and written without a tree.
 //!
-//! It differs from `wire/xml` in two ways. A document may have 2 MiB, so only one child of the root
-//! is in memory at a time. And text is never trimmed and may hold control characters, as keys do.
-//! Like S3, the writer sends those as character references, which strict parsers refuse; such
-//! clients list with `encoding-type=url`.
+//! It differs from the tree of `wire/xml` in two ways. A document may have 2 MiB, so only one child
+//! of the root is in memory at a time. And text is never trimmed and may hold control characters,
+//! as keys do. Like S3, the writer sends those as character references, which strict parsers
+//! refuse; such clients list with `encoding-type=url`.
 
 use std::fmt::{Display, Write};
 
-use quick_xml::Reader;
-use quick_xml::events::Event;
-
 use roundel_base::text::shortened;
-use roundel_wire::xml::{is_xml_char, resolve_reference};
+use roundel_wire::xml::{Reader, Token, XmlError, is_xml_char};
 
 use super::error::{Code, Error, quoted};
 
@@ -54,13 +51,15 @@ pub(super) fn read(
     }
     let ill_formed = || malformed("is not well formed");
     let text = std::str::from_utf8(bytes).map_err(|_| malformed("is not UTF-8"))?;
-    let mut reader = Reader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
-    reader.config_mut().expand_empty_elements = true;
+    let refused = |error| match error {
+        XmlError::DocType => malformed("has a DOCTYPE, which is refused"),
+        _ => ill_formed(),
+    };
+    let mut reader = Reader::new(text);
     let (mut depth, mut has_root, mut child) = (0_usize, false, Child::default());
-    loop {
-        let mut text = String::new();
-        match reader.read_event().map_err(|_| ill_formed())? {
-            Event::Start(start) => {
+    while let Some(token) = reader.next_token().map_err(refused)? {
+        match token {
+            Token::Open(start) => {
                 let name = start.local_name().into_inner();
                 match depth {
                     0 if name == root && !has_root => has_root = true,
@@ -72,26 +71,23 @@ pub(super) fn read(
                 }
                 depth += 1;
             }
-            Event::End(_) => {
+            Token::Close => {
                 depth = depth.checked_sub(1).ok_or_else(ill_formed)?;
                 if depth == 1 {
                     visit(std::mem::take(&mut child))?;
                 }
             }
-            Event::Text(part) => text.push_str(&part.xml10_content()),
-            Event::CData(part) => text.push_str(&part.xml10_content()),
-            Event::GeneralRef(it) => text.push(resolve_reference(&it).ok_or_else(ill_formed)?),
-            Event::DocType(_) => return Err(malformed("has a DOCTYPE, which is refused")),
-            Event::Eof if has_root && depth == 0 => return Ok(()),
-            Event::Eof => return Err(malformed("is empty or incomplete")),
-            Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => {}
+            Token::Text(text) => match (depth, child.members.last_mut()) {
+                (2, _) => child.text.push_str(&text),
+                (3.., Some((_, member))) => member.push_str(&text),
+                _ if text.trim().is_empty() => {}
+                _ => return Err(ill_formed()),
+            },
         }
-        match (depth, child.members.last_mut()) {
-            (2, _) => child.text.push_str(&text),
-            (3.., Some((_, member))) => member.push_str(&text),
-            _ if text.trim().is_empty() => {}
-            _ => return Err(ill_formed()),
-        }
+    }
+    match has_root && depth == 0 {
+        true => Ok(()),
+        false => Err(malformed("is empty or incomplete")),
     }
 }
 
