@@ -10,7 +10,7 @@ use roundel::cli::bench::load::{self, Load, Measured, Operation, Pace, Stop};
 use roundel::cli::bench::workload::{Client, Plan, Task};
 use roundel::cli::client::args::Consistency;
 use roundel::cli::client::credential::Credential;
-use roundel::cli::client::tls::Tls;
+use roundel::runtime::client::Tls;
 
 use crate::fault::Fault;
 use crate::process::{Process, Usage, usage_of_all};

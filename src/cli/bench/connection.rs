@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::exchange::{self, Exchange, HttpRequest};
 use crate::client::credential::{Credential, Session};
 use crate::client::rpc::{self, RpcError};
-use crate::client::tls::Tls;
+use roundel_runtime::client::Tls;
 use roundel_runtime::tls::Channel;
 use roundel_security::rnd1::client::Received;
 use roundel_service::exchange::Seal;

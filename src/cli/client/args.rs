@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use super::tls::{Tls, UNPINNED};
 use roundel_base::endpoint::Name;
+use roundel_runtime::client::{Tls, UNPINNED};
 
 /// The board that a client verb connects to, the credentials, and the output format.
 #[derive(Clone, Debug, Default, Args)]
@@ -51,4 +51,33 @@ pub enum Consistency {
     Quorum,
     /// All replicas.
     All,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Verb {
+        #[command(flatten)]
+        client: ClientArgs,
+    }
+
+    #[test]
+    fn tls_flag_parses_as_pinned_unpinned_or_off() {
+        let of = |args: &[&str]| {
+            Verb::try_parse_from([&["verb"], args].concat()).map(|verb| verb.client.tls)
+        };
+        let id = "ab".repeat(32);
+        let pinned = Tls::Pinned(id.parse().expect("an id"));
+        assert!(matches!(of(&["--tls", &id]), Ok(tls) if tls == pinned));
+        assert!(matches!(of(&["--tls"]), Ok(Tls::Unpinned)));
+        assert!(matches!(of(&[]), Ok(Tls::Off)));
+        let refused = of(&["--tls", "greeting"]).unwrap_err().to_string();
+        assert!(
+            refused.contains("'greeting' is not a board id"),
+            "{refused}"
+        );
+    }
 }

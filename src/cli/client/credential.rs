@@ -13,10 +13,10 @@ use hyper::header::HeaderValue;
 use serde::Deserialize;
 
 use super::args::ClientArgs;
-use super::tls::Tls;
 use crate::failure::Failure;
 use roundel_base::id::Id;
 use roundel_node::key_file::read_key;
+use roundel_runtime::client::Tls;
 use roundel_security::key::ClusterKey;
 use roundel_security::rnd1::client::{ClientSession, Received, Sent};
 use roundel_security::rnd1::{CHALLENGE_BYTES, Carriage};

@@ -17,9 +17,9 @@ use super::args::ClientArgs;
 use super::rpc::{Client, RpcError};
 use super::shape::ClusterState;
 use super::target;
-use super::tls::Tls;
 use crate::failure::{Failure, Kind};
 use crate::output::out::note;
+use roundel_runtime::client::Tls;
 use roundel_wire::jsonrpc::Code;
 
 /// While an urgent call has no reply, it is sent to one more board after each such interval.

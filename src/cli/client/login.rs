@@ -18,9 +18,9 @@ use super::args::ClientArgs;
 use super::credential::Credential;
 use super::rpc::Client;
 use super::shape::ClusterState;
-use super::tls::Tls;
 use crate::failure::{Failure, Kind};
 use roundel_base::id::Id;
+use roundel_runtime::client::Tls;
 use roundel_runtime::datadir::write_atomically;
 use roundel_runtime::tls::Pin;
 

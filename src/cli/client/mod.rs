@@ -25,5 +25,4 @@ pub mod rpc;
 pub mod shape;
 pub(crate) mod sudo;
 pub mod target;
-pub mod tls;
 pub(crate) mod zone;

@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::args::ClientArgs;
 use super::rpc::{CHALLENGE, RequestBody};
 use super::target;
-use super::tls::Tls;
 use crate::failure::{Failure, Kind};
+use roundel_runtime::client::Tls;
 use roundel_runtime::tls::Pin;
 use roundel_security::token::Token;
 

@@ -14,12 +14,12 @@ use super::ring;
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::client::target;
-use crate::client::tls::Tls;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, format_ms, note};
 use roundel_base::code::JoinCode;
 use roundel_base::limit;
 use roundel_base::text::counted;
+use roundel_runtime::client::Tls;
 
 /// Timeout for a board to report whether the code was accepted.
 const REPLY_TIMEOUT: Duration = limit::JOIN_CODE_TRIED_MAX.saturating_add(Duration::from_secs(5));

@@ -8,11 +8,11 @@ use hyper::header::{CONTENT_TYPE, COOKIE, SET_COOKIE};
 use serde_json::{Value, json};
 
 use crate::client::rpc::{Client, RequestBody};
-use crate::client::tls::Tls;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{escaped, note};
 use crate::output::terminal::read_secret;
 use roundel_base::id::Id;
+use roundel_runtime::client::Tls;
 use roundel_runtime::tls::Pin;
 
 const RESPONSE_BYTES_MAX: usize = 64 * 1_024;

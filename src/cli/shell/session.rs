@@ -12,13 +12,13 @@ use super::scan::Word;
 use crate::client::args::ClientArgs;
 use crate::client::rpc::{Client, Route};
 use crate::client::shape::{NodeState, short};
-use crate::client::tls::Tls;
 use crate::client::{pages, target};
 use crate::failure::{Failure, Kind};
 use crate::merge::element::{self, Operation};
 use crate::merge::{count, field};
 use crate::output::out::{Out, Paint, escaped, table};
 use crate::{get, list, nodes, put, remove, ring, status};
+use roundel_runtime::client::Tls;
 use roundel_service::method::{Method, Param, Table, Takes};
 use roundel_wire::jsonrpc::nearest;
 

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::failure::Failure;
 use crate::output::out::{Out, sanitize};
-use roundel_runtime::client;
+use roundel_runtime::client::Connection;
 
 pub(crate) const NAME: &str = "ask";
 /// Bytes that are read of the address file. Root does not trust the board that has written it.
@@ -58,7 +58,8 @@ pub(crate) fn run(args: &[OsString], out: &mut Out) -> Result<(), Failure> {
         .build()?;
     let get = |path: &str| {
         let address = read_address(&args.address_file)?;
-        let response = client::get(address, path, Duration::from_secs(args.seconds));
+        let mut connection = Connection::new(address);
+        let response = connection.get(path, Duration::from_secs(args.seconds));
         serde_json::from_slice::<Value>(&runtime.block_on(response).ok()?.1).ok()
     };
     for line in answer(args.question.as_ref(), &get).unwrap_or_default() {

@@ -70,8 +70,15 @@ pub(super) async fn exchange(
         let _ = tokio::join!(biased; connection, write);
         std::future::pending().await
     };
+    let read = async {
+        receive(
+            response.await.map_err(ReceiveError::Broken)?,
+            BODY_BYTES_MAX,
+        )
+        .await
+    };
     let received = tokio::select! {
-        received = receive(response, BODY_BYTES_MAX) => received,
+        received = read => received,
         never = drive => never,
     };
     match received.map(hyper::Response::into_parts) {

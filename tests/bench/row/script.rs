@@ -13,7 +13,7 @@ use roundel::cli::bench::load::{Kind, Operation};
 use roundel::cli::bench::workload::{Mix, Task};
 use roundel::cli::client::credential::Credential;
 use roundel::cli::client::rpc::RpcError;
-use roundel::cli::client::tls::Tls;
+use roundel::runtime::client::Tls;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

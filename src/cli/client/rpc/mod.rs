@@ -10,16 +10,13 @@ mod body;
 mod error;
 mod transfer;
 
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Limited};
-use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
-use hyper::{Method, Request};
-use hyper_util::rt::TokioIo;
+use hyper::{Method, Request, Response};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -28,11 +25,11 @@ pub(crate) use body::RequestBody;
 pub use error::{Answer, RpcError};
 
 use super::credential::{Credential, Session, board_that_needs_tls};
-use super::tls::Tls;
 use super::zone;
 use crate::output::out::note;
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_runtime::client::{Connector, ReceiveError, SendError, Tls, receive};
 use roundel_runtime::tls::{self, Channel, ConnectError};
 use roundel_security::rnd1::client::Received;
 use roundel_service::exchange::Seal;
@@ -46,8 +43,6 @@ pub(crate) const HAS_OWNER: &str = "this ring now has an owner. If `roundel node
 
 /// The default reply timeout: the longest operation, plus a margin for a slow network.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
-/// The connect timeout, including the wait for a TLS handshake at a busy board.
-const CONNECT_TIMEOUT: Duration = tls::HANDSHAKE_WAIT_MAX.saturating_add(Duration::from_secs(3));
 /// The path of the JSON-RPC endpoint.
 pub(crate) const RPC: &str = "/rpc";
 /// A call that discloses and changes nothing.
@@ -145,7 +140,7 @@ pub struct Client {
     tls: Tls,
     credential: Credential,
     session: Option<Session>,
-    connection: Option<SendRequest<RequestBody>>,
+    connection: Connector<RequestBody>,
     calls: u64,
     reply_timeout: Duration,
 }
@@ -158,7 +153,7 @@ impl Client {
             tls: Tls::Off,
             credential: Credential::None,
             session: None,
-            connection: None,
+            connection: Connector::default(),
             calls: 0,
             reply_timeout: REPLY_TIMEOUT,
         }
@@ -277,7 +272,7 @@ impl Client {
         match tokio::time::timeout(limit, self.post(body)).await {
             Ok(reply) => reply,
             Err(_) => {
-                self.connection = None;
+                self.connection.close();
                 Err(RpcError::Silent {
                     address: self.address,
                     seconds: limit.as_secs(),
@@ -419,37 +414,7 @@ impl Client {
         authorization: Option<HeaderValue>,
         body: Bytes,
     ) -> Result<HttpResponse, RpcError> {
-        let retry = (method.clone(), authorization.clone(), body.clone());
-        match self
-            .exchange_once(method, target, authorization, body)
-            .await
-        {
-            Err(error) if error.unsent => {
-                let (method, authorization, body) = retry;
-                let second = self
-                    .exchange_once(method, target, authorization, body)
-                    .await;
-                second.map_err(|error| error.error)
-            }
-            other => other.map_err(|error| error.error),
-        }
-    }
-
-    async fn exchange_once(
-        &mut self,
-        method: Method,
-        target: &str,
-        authorization: Option<HeaderValue>,
-        body: Bytes,
-    ) -> Result<HttpResponse, PostError> {
         let address = self.address;
-        let broken =
-            |source: Box<dyn std::error::Error + Send + Sync>| RpcError::Broken { address, source };
-        let reused = self.connection.is_some();
-        let mut connection = match self.connection.take().filter(|c| !c.is_closed()) {
-            Some(connection) => connection,
-            None => connect(address, self.tls).await?,
-        };
         let mut request = Request::builder()
             .method(method)
             .uri(target)
@@ -464,35 +429,44 @@ impl Client {
         let request = request
             .body(RequestBody::Whole(body))
             .expect("a request of fixed parts is well formed");
-        connection.ready().await.map_err(|error| PostError {
-            unsent: reused,
-            error: broken(error.into()),
+        let response = self.transmit(request).await?;
+        let response = receive(response, RESPONSE_BYTES_MAX).await;
+        let response = response.map_err(|error| RpcError::Broken {
+            address,
+            source: match error {
+                ReceiveError::Broken(error) => error.into(),
+                ReceiveError::TooLarge => "the response is too large".into(),
+            },
         })?;
-        let response = connection
-            .send_request(request)
-            .await
-            .map_err(|error| PostError {
-                unsent: reused && error.is_canceled(),
-                error: broken(error.into()),
-            })?;
         let text = |name: &str| {
             let value = response.headers().get(name).and_then(|it| it.to_str().ok());
             value.unwrap_or_default().to_owned()
         };
         let (content_type, proof) = (text("content-type"), text(Seal::FIELD));
         let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(|error| PostError::from(broken(error)))?
-            .to_bytes();
-        self.connection = Some(connection);
         Ok(HttpResponse {
             status,
             content_type,
             proof,
-            body,
+            body: response.into_body().into(),
         })
+    }
+
+    async fn transmit(
+        &mut self,
+        request: Request<RequestBody>,
+    ) -> Result<Response<Incoming>, RpcError> {
+        let (address, tls) = (self.address, self.tls);
+        let response = self.connection.send(address, tls, request).await;
+        let response = response.map_err(|error| match error {
+            SendError::Connect(error) => refusal(address, tls, error),
+            SendError::Broken(error) => RpcError::Broken {
+                address,
+                source: error.into(),
+            },
+        })?;
+        zone::note_link(address);
+        Ok(response)
     }
 }
 
@@ -505,64 +479,22 @@ struct HttpResponse {
     body: Bytes,
 }
 
-struct PostError {
-    /// Whether the request certainly did not reach the board.
-    unsent: bool,
-    error: RpcError,
-}
-
-impl From<RpcError> for PostError {
-    fn from(error: RpcError) -> Self {
-        PostError {
-            unsent: false,
-            error,
-        }
-    }
-}
-
 /// Opens a TCP or TLS connection to a board, without sending any HTTP.
 ///
 /// # Errors
 /// An [`RpcError`] for the connection. No request was sent.
 pub(crate) async fn open(address: SocketAddr, tls: Tls) -> Result<Channel, RpcError> {
-    let refused = |source: io::Error| RpcError::Connect { address, source };
-    let pin = match tls {
-        Tls::Pinned(pin) => Some(pin),
-        Tls::Off | Tls::Unpinned => None,
-    };
-    let opened = async {
-        match tls {
-            Tls::Off => tls::connect_plain(address).await,
-            Tls::Pinned(_) | Tls::Unpinned => tls::connect(address, pin).await,
-        }
-    };
-    let opened: Result<Channel, ConnectError> = tokio::time::timeout(CONNECT_TIMEOUT, opened)
-        .await
-        .map_err(|_| refused(io::ErrorKind::TimedOut.into()))?;
-    if opened.is_ok() {
-        zone::note_link(address);
-    }
-    opened.map_err(|error| match error {
-        ConnectError::Tcp(source) => refused(source),
+    (tls.open(address).await).map_err(|error| refusal(address, tls, error))
+}
+
+fn refusal(address: SocketAddr, tls: Tls, error: ConnectError) -> RpcError {
+    match error {
+        ConnectError::Tcp(source) => RpcError::Connect { address, source },
         ConnectError::OtherKey { found } => RpcError::OtherBoard {
             address,
             found,
-            pinned: pin.is_some(),
+            pinned: tls != Tls::Unpinned,
         },
         source => RpcError::NoTls { address, source },
-    })
-}
-
-async fn connect(address: SocketAddr, tls: Tls) -> Result<SendRequest<RequestBody>, RpcError> {
-    let channel = open(address, tls).await?;
-    let (sender, connection) =
-        handshake(TokioIo::new(channel))
-            .await
-            .map_err(|error| RpcError::Broken {
-                address,
-                source: error.into(),
-            })?;
-    // The task ends with the connection. Its errors surface through the requests.
-    tokio::spawn(connection);
-    Ok(sender)
+    }
 }

@@ -5,10 +5,10 @@ use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Request, Response};
 use serde_json::{Value, json};
 
-use super::{Client, RequestBody, RpcError, connect};
+use super::{Client, RequestBody, RpcError};
 use crate::client::credential::Credential;
-use crate::client::tls::Tls;
 use crate::client::zone;
+use roundel_runtime::client::Tls;
 use roundel_runtime::tls::Pin;
 
 impl Client {
@@ -39,23 +39,11 @@ impl Client {
         if let Credential::Token(token) = &self.credential {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
-        let mut idle = self.connection.take();
-        if let Some(connection) = &mut idle
-            && connection.ready().await.is_err()
-        {
-            idle = None;
-        }
-        let mut connection = match idle {
-            Some(connection) => connection,
-            None => connect(address, self.tls).await?,
-        };
-        let response = connection.send_request(request).await;
-        let response = response.map_err(|error| RpcError::Broken {
-            address,
-            source: error.into(),
-        })?;
+        let response = self.transmit(request).await;
         // The connection of a failed request may still be busy with that request's body.
-        self.connection = (!has_body || response.status().is_success()).then_some(connection);
-        Ok(response)
+        if has_body && !response.as_ref().is_ok_and(|it| it.status().is_success()) {
+            self.connection.detach();
+        }
+        response
     }
 }

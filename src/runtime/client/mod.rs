@@ -3,6 +3,8 @@
 //! The client follows no redirects and resolves no names. It serves the command line, replies sent
 //! to a third party, and UPnP events. Boards use frames among themselves.
 
+mod connector;
+
 use std::error::Error;
 use std::io;
 use std::time::Duration;
@@ -10,15 +12,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING};
 use hyper::{Method, Request, Response};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
-use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
+pub use connector::{Connector, SendError, Tls, UNPINNED};
+
 use crate::discovery::scope;
+use crate::tls::ConnectError;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 
@@ -30,7 +31,7 @@ const RESPONSE_BYTES_MAX: usize = limit::ANSWERS_BYTES_MAX + 2 * limit::MESSAGE_
 pub enum ClientError {
     /// Nothing listens at the address, or the route is blocked. A fault of the environment.
     #[error("cannot connect to {0}: {1}")]
-    Connect(SocketAddr, #[source] io::Error),
+    Connect(SocketAddr, #[source] ConnectError),
     /// The request timed out. Whether the server executed it is unknown.
     #[error("{0} did not respond within {1:?}")]
     Timeout(SocketAddr, Duration),
@@ -51,19 +52,12 @@ pub enum ClientError {
 pub struct Connection {
     to: SocketAddr,
     response_bytes_max: usize,
-    link: Option<Link>,
+    connector: Connector<Full<Bytes>>,
 }
 
-/// An open connection. Dropping it closes the socket, even if the server is not reading.
-#[derive(Debug)]
-struct Link {
-    sender: http1::SendRequest<Full<Bytes>>,
-    task: AbortHandle,
-}
-
-impl Drop for Link {
+impl Drop for Connection {
     fn drop(&mut self) {
-        self.task.abort();
+        self.connector.close();
     }
 }
 
@@ -78,7 +72,7 @@ impl Connection {
         Connection {
             to,
             response_bytes_max,
-            link: None,
+            connector: Connector::default().with_buffer_bytes_max(limit::HEAD_BYTES_MAX),
         }
     }
 
@@ -152,7 +146,7 @@ impl Connection {
             Err(_) => Err(ClientError::Timeout(to, time_max)),
         };
         if outcome.is_err() {
-            self.link = None;
+            self.connector.close();
         }
         outcome
     }
@@ -161,60 +155,39 @@ impl Connection {
         &mut self,
         request: Request<Full<Bytes>>,
     ) -> Result<(u16, Bytes), ClientError> {
-        let to = self.to;
-        let mut reusable = self.link.take();
-        if let Some(link) = &mut reusable
-            && link.sender.ready().await.is_err()
-        {
-            reusable = None;
-        }
-        let mut link = match reusable {
-            Some(link) => link,
-            None => connect(to).await?,
-        };
-        let bytes_max = self.response_bytes_max;
-        let response = receive(link.sender.send_request(request), bytes_max).await;
+        let (to, bytes_max) = (self.to, self.response_bytes_max);
+        let response = self.connector.send(to, Tls::Off, request).await;
+        let response = response.map_err(|error| match error {
+            SendError::Connect(error) => ClientError::Connect(to, error),
+            SendError::Broken(error) => ClientError::Broken(to, error),
+        })?;
+        let response = receive(response, bytes_max).await;
         let response = response.map_err(|error| match error {
             ReceiveError::Broken(error) => ClientError::Broken(to, error),
             ReceiveError::TooLarge => ClientError::TooLarge(to, bytes_max),
         })?;
-        self.link = Some(link);
         Ok((response.status().as_u16(), response.into_body().into()))
     }
 }
 
-async fn connect(to: SocketAddr) -> Result<Link, ClientError> {
-    let stream = TcpStream::connect(to)
-        .await
-        .map_err(|error| ClientError::Connect(to, error))?;
-    // A failure only adds latency to small requests.
-    let _ = stream.set_nodelay(true);
-    let (sender, connection) = http1::Builder::new()
-        .title_case_headers(true)
-        .max_buf_size(limit::HEAD_BYTES_MAX)
-        .handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| ClientError::Broken(to, error))?;
-    // If the task fails, the request reports the same error.
-    let task = tokio::spawn(connection).abort_handle();
-    Ok(Link { sender, task })
-}
-
 /// The reason why [`receive`] failed.
-pub(crate) enum ReceiveError {
+#[derive(Debug)]
+pub enum ReceiveError {
     /// The connection broke, or the peer does not speak HTTP.
     Broken(hyper::Error),
     /// The body exceeds the limit.
     TooLarge,
 }
 
-/// Waits for the response to a request that was sent on any kind of stream, and reads a body of at
-/// most `bytes_max` bytes. The caller bounds the time.
-pub(crate) async fn receive(
-    response: impl Future<Output = hyper::Result<Response<Incoming>>>,
+/// Reads a body of at most `bytes_max` bytes. The caller bounds the time.
+///
+/// # Errors
+/// [`ReceiveError`].
+pub async fn receive(
+    response: Response<Incoming>,
     bytes_max: usize,
 ) -> Result<Response<Vec<u8>>, ReceiveError> {
-    let (head, mut frames) = response.await.map_err(ReceiveError::Broken)?.into_parts();
+    let (head, mut frames) = response.into_parts();
     let headers = &head.headers;
     let is_framed = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
     let mut body = Vec::new();
@@ -236,31 +209,4 @@ pub(crate) async fn receive(
 fn is_unexpected_end(error: &hyper::Error) -> bool {
     let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
     cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
-}
-
-/// Sends one POST on a new connection.
-///
-/// # Errors
-/// [`ClientError`].
-pub async fn post(
-    to: SocketAddr,
-    path: &str,
-    content_type: &str,
-    body: Bytes,
-    time_max: Duration,
-) -> Result<(u16, Bytes), ClientError> {
-    let mut connection = Connection::new(to);
-    connection.post(path, content_type, body, time_max).await
-}
-
-/// Sends one GET on a new connection.
-///
-/// # Errors
-/// [`ClientError`].
-pub async fn get(
-    to: SocketAddr,
-    path: &str,
-    time_max: Duration,
-) -> Result<(u16, Bytes), ClientError> {
-    Connection::new(to).get(path, time_max).await
 }
