@@ -1,10 +1,12 @@
 //! The files below a local folder with their keys, found one at a time.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs;
 use std::io;
+use std::iter::Peekable;
 use std::path::{Path, PathBuf};
+
+use walkdir::WalkDir;
 
 use super::spelling::{PART, key_of, path_of};
 use crate::failure::{Failure, Kind};
@@ -14,18 +16,9 @@ use crate::output::out::escaped;
 #[derive(Debug)]
 pub(super) struct Walk {
     root: PathBuf,
-    /// The open folders, outermost first.
-    folders: Vec<Folder>,
+    entries: Peekable<walkdir::IntoIter>,
     /// The keys of the files whose path is not the usual spelling of their key.
     unusual_keys: BTreeSet<String>,
-}
-
-#[derive(Debug)]
-struct Folder {
-    path: PathBuf,
-    /// The remaining names, in order, so that a board can check neighbours together.
-    names: std::vec::IntoIter<OsString>,
-    is_empty: bool,
 }
 
 /// An entry of a local folder.
@@ -43,59 +36,50 @@ pub(super) enum Found {
 
 impl Walk {
     pub(super) fn new(root: &Path) -> Result<Self, Failure> {
-        let mut walk = Walk {
+        fs::read_dir(root).map_err(|error| unreadable(root, &error))?;
+        // In order, so that a board can check neighbours together.
+        let entries = WalkDir::new(root).sort_by_file_name();
+        Ok(Walk {
             root: root.to_owned(),
-            folders: Vec::new(),
+            entries: entries.into_iter().peekable(),
             unusual_keys: BTreeSet::new(),
-        };
-        walk.enter(root.to_owned())?;
-        Ok(walk)
-    }
-
-    fn enter(&mut self, path: PathBuf) -> Result<(), Failure> {
-        let names = fs::read_dir(&path).and_then(|entries| {
-            let names = entries.map(|entry| Ok(entry?.file_name()));
-            names.collect::<io::Result<Vec<_>>>()
-        });
-        let mut names = names.map_err(|error| unreadable(&path, &error))?;
-        names.sort_unstable();
-        self.folders.push(Folder {
-            path,
-            is_empty: names.is_empty(),
-            names: names.into_iter(),
-        });
-        Ok(())
+        })
     }
 
     /// Returns the next entry, or `None` at the end. The walk continues after an error.
     pub(super) fn next(&mut self) -> Result<Option<Found>, Failure> {
-        while let Some(mut folder) = self.folders.pop() {
-            let path = match folder.names.next() {
-                Some(name) => folder.path.join(name),
-                None if folder.is_empty => {
-                    return Ok(Some(Found::Unsupported(folder.path, "an empty folder")));
-                }
-                None => continue,
-            };
-            self.folders.push(folder);
-            let found = fs::symlink_metadata(&path).map_err(|error| unreadable(&path, &error))?;
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            let kind = match found.file_type() {
-                it if it.is_dir() => {
-                    self.enter(path)?;
-                    continue;
-                }
+        while let Some(entry) = self.entries.next() {
+            let entry = entry.map_err(|error| self.failure(&error))?;
+            let name = entry.file_name().to_string_lossy();
+            let kind = match entry.file_type() {
+                it if it.is_dir() || entry.depth() == 0 => match self.entries.peek() {
+                    Some(Ok(next)) if next.depth() > entry.depth() => continue,
+                    Some(Err(next))
+                        if next.path().is_none_or(|it| it.starts_with(entry.path())) =>
+                    {
+                        continue;
+                    }
+                    _ => "an empty folder",
+                },
                 it if it.is_symlink() => "a symbolic link",
                 it if !it.is_file() => "not a regular file",
                 _ if name.starts_with(PART) => "an unfinished download",
                 _ => {
-                    let (key, size) = (self.key(&path)?, found.len());
+                    let size = entry.metadata().map_err(|it| self.failure(&it))?.len();
+                    let (key, path) = (self.key(entry.path())?, entry.into_path());
                     return Ok(Some(Found::File { path, key, size }));
                 }
             };
-            return Ok(Some(Found::Unsupported(path, kind)));
+            return Ok(Some(Found::Unsupported(entry.into_path(), kind)));
         }
         Ok(None)
+    }
+
+    fn failure(&self, error: &walkdir::Error) -> Failure {
+        let cause = error
+            .io_error()
+            .expect("only a walk that follows links meets a loop");
+        unreadable(error.path().unwrap_or(&self.root), cause)
     }
 
     /// Returns the key of a file, unless another file has the same one.

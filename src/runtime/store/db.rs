@@ -35,6 +35,8 @@ use std::time::Duration;
 use fjall::compaction::Leveled;
 use fjall::config::PartitioningPolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::format::{self, Counts, STORE_FORMAT};
 use super::space::RESERVE;
@@ -450,32 +452,18 @@ fn options(memtable_bytes: u64) -> KeyspaceCreateOptions {
 /// Returns the allocated bytes of everything below a directory. Files that vanish during the scan
 /// count as zero: the worker removes tables and journals concurrently.
 pub(super) fn allocated_bytes(directory: &Path) -> u64 {
-    let mut bytes = 0;
-    let mut pending = vec![directory.to_owned()];
-    while let Some(directory) = pending.pop() {
-        let entries = fs::read_dir(directory).into_iter().flatten();
-        for entry in entries.filter_map(Result::ok) {
-            let Ok(metadata) = entry.metadata() else {
-                continue;
-            };
-            let others = [
-                RESERVE,
-                large::DIRECTORY,
-                KEPT,
-                FOUND,
-                PREVIOUS,
-                PREVIOUS_NEW,
-            ];
-            if others.iter().any(|it| entry.file_name() == *it) {
-                continue;
-            }
-            bytes += bytes_of(&metadata);
-            if metadata.is_dir() {
-                pending.push(entry.path());
-            }
-        }
-    }
-    bytes
+    let others = [
+        RESERVE,
+        large::DIRECTORY,
+        KEPT,
+        FOUND,
+        PREVIOUS,
+        PREVIOUS_NEW,
+    ];
+    let entries = WalkDir::new(directory).min_depth(1).into_iter();
+    let entries = entries.filter_entry(|entry| others.iter().all(|it| entry.file_name() != *it));
+    let found = entries.filter_map(|entry| entry.ok()?.metadata().ok());
+    found.map(|it| it.blocks() * BLOCK_BYTES).sum()
 }
 
 /// Returns the allocated bytes of a file.
