@@ -54,6 +54,7 @@ pub mod ring;
 pub mod run;
 pub mod script;
 pub mod search;
+mod secret;
 pub mod shell;
 mod site;
 pub mod span;

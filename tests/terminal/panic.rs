@@ -1,5 +1,5 @@
 //! A panic while the terminal is in raw mode. The test binary restarts itself on a pseudo-terminal,
-//! saves the terminal settings as `top` and `shell` do, changes them, and panics.
+//! saves the terminal settings as `shell` does, changes them, and panics.
 
 use nix::sys::termios::{SetArg, cfmakeraw, tcgetattr, tcsetattr};
 use roundel::cli::output::terminal::Settings;

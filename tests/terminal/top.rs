@@ -13,7 +13,7 @@ const SCREEN_LEFT: &str = "\u{1b}[?1049l";
 /// Escape sequence that shows the cursor.
 const CURSOR_SHOWN: &str = "\u{1b}[?25h";
 /// Green, the colour of a healthy board.
-const COLOUR: &str = "\u{1b}[0;32m";
+const COLOUR: &str = "\u{1b}[38;5;2";
 
 fn assert_terminal_restored(shown: &str) {
     let end = &shown[shown
@@ -128,7 +128,8 @@ fn top_handles_signals_small_screens_and_json() {
             assert!(!shown.contains(COLOUR), "{shown:?}");
             assert_terminal_restored(&shown);
         }
-        let mut top = Pty::start(&["top", "--interval", "2"], (80, 24), &[]);
+        // A serial console reports no size.
+        let mut top = Pty::start(&["top", "--interval", "2"], (0, 0), &[]);
         top.wait_for_screen(&["@  attic", "o  cellar", "o  roof"]);
         top.type_text("\u{3}");
         let (status, shown) = top.wait_for_exit();

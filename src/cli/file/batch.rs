@@ -90,7 +90,6 @@ impl<'a> Batch<'a> {
             () = self.run_jobs(session, plan, &meter) => {}
             () = meter.show(), if total.is_some() => {}
         }
-        clear_line();
     }
 
     /// Asks whether to replace the files that were withheld, and does so.

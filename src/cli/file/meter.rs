@@ -1,20 +1,17 @@
 //! The progress line of transfers: bytes, rate and time left.
 
-use std::collections::VecDeque;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::output::out::{format_bytes, format_ms, shortened};
-use crate::output::progress::clear_line;
+use crate::output::out::{format_bytes, format_ms};
+use crate::output::progress::StatusLine;
 use roundel_base::sync::lock;
 
 /// No progress is shown before this delay.
 const SHOW_DELAY: Duration = Duration::from_millis(500);
 /// The interval between redraws.
 const TICK: Duration = Duration::from_millis(250);
-/// The rate is the average over this many redraws.
-const SAMPLES_MAX: usize = 40;
 
 /// The progress of all transfers of a command.
 #[derive(Clone, Debug, Default)]
@@ -62,22 +59,12 @@ impl Meter {
 
     /// Redraws the line until the future is dropped.
     pub(super) async fn show(&self) {
-        let mut samples = VecDeque::from([(Instant::now(), 0)]);
+        let mut line = StatusLine::default();
         tokio::time::sleep(SHOW_DELAY).await;
         loop {
             let reading = *lock(&self.0);
-            let (since, before) = samples[0];
-            let rate = (reading.transferred - before) as f64 / since.elapsed().as_secs_f64();
-            let size = terminal_size::terminal_size_of(io::stderr());
-            let width = size.map_or(80, |(width, _)| usize::from(width.0));
-            let line = shortened(&reading.line(rate as u64), width.saturating_sub(1));
-            clear_line();
-            // If standard error is closed, the progress line is not needed.
-            let _ = io::stderr().write_all(line.as_bytes());
-            if samples.len() == SAMPLES_MAX {
-                samples.pop_front();
-            }
-            samples.push_back((Instant::now(), reading.transferred));
+            let rate = line.per_second(reading.transferred);
+            line.show(&reading.line(rate));
             tokio::time::sleep(TICK).await;
         }
     }

@@ -11,7 +11,7 @@ use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, note};
-use crate::output::terminal::read_secret;
+use crate::secret::read_secret;
 
 /// Bytes that are read of a file with a key or a password.
 const SECRET_BYTES_MAX: u64 = 4_096;

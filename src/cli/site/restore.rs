@@ -14,7 +14,7 @@ use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
 use crate::file::earlier;
 use crate::output::out::{Out, counted, escaped, format_ms, note};
-use crate::output::progress::StatusLine;
+use crate::output::progress::{StatusLine, clear_line};
 use roundel_base::time::WallTime;
 
 /// Each poll makes the board ask all other boards.
@@ -405,14 +405,14 @@ impl Watch {
     fn show(&mut self, site: &Site, copy: &CopyState) {
         let problem = site.problem.as_ref().or(copy.problem.as_ref());
         if let Some(problem) = problem.filter(|_| !self.is_noted) {
-            self.line.clear();
+            clear_line();
             note(&escaped(problem));
         }
         self.is_noted = problem.is_some();
         let progress = copy.progress().unwrap_or_else(|| copy.contents());
         // The cause is too long for a line that is redrawn.
         if copy.limited_by.is_some() && self.limited_by != copy.limited_by {
-            self.line.clear();
+            clear_line();
             note(&escaped(&copy.pace().unwrap_or_default()));
             self.limited_by = copy.limited_by.clone();
         }

@@ -3,15 +3,21 @@
 //! Markers differ in shape, and text repeats what colours indicate. A small screen drops the
 //! picture first, then table columns, then the change log. Problems are always shown.
 
-use super::canvas::{Area, Canvas, Line};
+use ratatui::buffer::Buffer;
+use ratatui::layout::Constraint::{Fill, Length};
+use ratatui::layout::{Layout, Rect};
+use ratatui::style::{Color, Style};
+use ratatui::text::{self, Line};
+use ratatui::widgets::{Clear, Paragraph, Widget};
+
 use super::view::{Span, Tone, View};
 use crate::output::out::shortened;
 use crate::output::picture::{Ink, Mark, cells};
 
 /// The minimum width and height below the header for drawing the picture.
-const PICTURE_SIZE_MIN: (usize, usize) = (64, 19);
+const PICTURE_SIZE_MIN: (u16, u16) = (64, 19);
 /// The usual maximum height of the picture. Further rows go to the table and the change log.
-const PICTURE_ROWS_MAX: usize = 17;
+const PICTURE_ROWS_MAX: u16 = 17;
 
 const HELP: &[&str] = &[
     "q, Esc, Ctrl-C   quit",
@@ -35,61 +41,68 @@ pub struct Screen {
     pub page: usize,
     /// Whether the help is shown.
     pub help: bool,
+    /// Whether the terminal may show colours.
+    pub has_colours: bool,
 }
 
 /// Draws the view, and records in `screen` how many boards fit.
-pub fn draw(canvas: &mut Canvas, view: &View, screen: &mut Screen) {
-    let area = canvas.area();
+pub fn draw(buffer: &mut Buffer, view: &View, screen: &mut Screen) {
+    let area = buffer.area;
     if area.width < 2 || area.height < 2 {
         return;
     }
     let header = header(view, area);
-    let (top, below) = area.split_rows(header.len());
-    let (body, footer) = below.split_rows(below.height.saturating_sub(1));
-    canvas.print(top, &header);
+    let [top, body, footer] = area.layout(&Layout::vertical([
+        Length(header.len() as u16),
+        Fill(1),
+        Length(1),
+    ]));
+    Paragraph::new(header).render(top, buffer);
     let (picture, table, log) = layout(view, body);
     if let Some(region) = picture {
-        draw_picture(canvas, view, region);
+        draw_picture(buffer, view, region);
     }
-    draw_table(canvas, view, table, screen);
-    draw_log(canvas, view, log);
+    draw_table(buffer, view, table, screen);
+    draw_log(buffer, view, log);
     let keys = format!("q quit  h help  s sort: {}", view.sorted);
-    let keys = shortened(&keys, footer.width);
-    canvas.print(footer, &[vec![Span::new(Tone::Faint, keys)]]);
+    styled(Tone::Faint, shortened(&keys, footer.width.into())).render(footer, buffer);
     if screen.help {
-        draw_help(canvas, area);
+        draw_help(buffer, area);
+    }
+    if !screen.has_colours {
+        buffer.set_style(area, Color::Reset);
     }
 }
 
 /// Returns the areas for picture, table and change log.
-fn layout(view: &View, body: Area) -> (Option<Area>, Area, Area) {
+fn layout(view: &View, body: Rect) -> (Option<Rect>, Rect, Rect) {
     let (width, height) = PICTURE_SIZE_MIN;
-    let boards = view.rows.len() + 2;
+    let boards = u16::try_from(view.rows.len() + 2).unwrap_or(u16::MAX);
     if view.ring.is_empty() || body.width < width || body.height < height {
         let log = match body.height {
             0..6 => 0,
             height => (height / 3).max(height.saturating_sub(boards)),
         };
-        let (table, log) = body.split_rows(body.height - log);
+        let [table, log] = body.layout(&Layout::vertical([Fill(1), Length(log)]));
         return (None, table, log);
     }
     let below = boards.clamp(4, body.height - 10);
     let upper = (body.height - below).min(PICTURE_ROWS_MAX.max(body.height / 2));
-    let (upper, table) = body.split_rows(upper);
-    let (picture, log) = upper.split_columns(upper.width * 3 / 5);
+    let [upper, table] = body.layout(&Layout::vertical([Length(upper), Fill(1)]));
+    let [picture, log] = upper.layout(&Layout::horizontal([Fill(3), Fill(2)]));
     (Some(picture), table, log)
 }
 
 /// Lays out title, health and statistics, wrapped, in at most half of the screen.
-fn header(view: &View, area: Area) -> Vec<Line> {
-    let width = area.width;
+fn header(view: &View, area: Rect) -> Vec<Line<'static>> {
+    let width = area.width.into();
     let mut lines = Vec::new();
     let title: Vec<String> = view.title.iter().map(|span| span.text.clone()).collect();
     let fits = title.join("  ").chars().count() <= width;
     if fits {
         let spans = view.title.iter().enumerate().flat_map(|(index, span)| {
             let gap = if index == 0 { "" } else { "  " };
-            [plain(gap), span.clone()]
+            [plain(gap), styled(span.tone, &span.text)]
         });
         lines.push(spans.collect());
     } else {
@@ -104,22 +117,22 @@ fn header(view: &View, area: Area) -> Vec<Line> {
         let figures = Span::new(Tone::Plain, view.figures.join(" · "));
         wrap(&figures, width, &mut lines);
     }
-    let room = (area.height / 2).max(1);
+    let room = usize::from(area.height / 2).max(1);
     if lines.len() > room {
         let left = lines.len() - room + 1;
         lines.truncate(room - 1);
         let more = format!("{left} more not shown; enlarge the window");
-        lines.push(vec![Span::new(Tone::Warn, shortened(&more, width))]);
+        lines.push(styled(Tone::Warn, shortened(&more, width)).into());
     }
     lines
 }
 
 /// Wraps text at whitespace, or inside a word that is wider than the screen.
-fn wrap(span: &Span, width: usize, lines: &mut Vec<Line>) {
+fn wrap(span: &Span, width: usize, lines: &mut Vec<Line<'static>>) {
     let mut line = String::new();
     let mut flush = |line: &mut String| {
         let text = std::mem::take(line);
-        lines.push(vec![Span::new(span.tone, text)]);
+        lines.push(styled(span.tone, text).into());
     };
     for word in span.text.split_whitespace() {
         let mut rest: Vec<char> = word.chars().collect();
@@ -139,26 +152,31 @@ fn wrap(span: &Span, width: usize, lines: &mut Vec<Line>) {
     }
 }
 
-fn draw_picture(canvas: &mut Canvas, view: &View, region: Area) {
-    let rows = cells(&view.ring, &view.centre, region.width, region.height);
+fn draw_picture(buffer: &mut Buffer, view: &View, region: Rect) {
+    let rows = cells(
+        &view.ring,
+        &view.centre,
+        region.width.into(),
+        region.height.into(),
+    );
     let lines = rows.into_iter().map(|row| {
         let spans = row.into_iter().map(|cell| match cell {
             Ink::Blank => plain(" "),
-            Ink::Circle => Span::new(Tone::Faint, "·"),
+            Ink::Circle => styled(Tone::Faint, "·"),
             Ink::Label(c) => plain(c),
             Ink::Board(mark) => sign(mark),
         });
         spans.collect()
     });
-    canvas.print(region, &lines.collect::<Vec<_>>());
+    Paragraph::new(Vec::<Line<'_>>::from_iter(lines)).render(region, buffer);
 }
 
-fn draw_table(canvas: &mut Canvas, view: &View, region: Area, screen: &mut Screen) {
-    screen.page = region.height.saturating_sub(1);
+fn draw_table(buffer: &mut Buffer, view: &View, region: Rect, screen: &mut Screen) {
+    screen.page = region.height.saturating_sub(1).into();
     screen.scroll = screen
         .scroll
         .min(view.rows.len().saturating_sub(screen.page));
-    let widths = widths(view, region.width);
+    let widths = widths(view, region.width.into());
     let text = |cells: &mut dyn Iterator<Item = &str>| -> String {
         let padded = cells.zip(&widths).map(|(cell, width)| {
             let cell = shortened(cell, *width);
@@ -169,7 +187,7 @@ fn draw_table(canvas: &mut Canvas, view: &View, region: Area, screen: &mut Scree
     let headers = text(&mut view.columns.iter().map(|column| column.heading()));
     let mut lines = Vec::new();
     if !view.rows.is_empty() {
-        lines.push(vec![Span::new(Tone::Faint, format!("   {headers}"))]);
+        lines.push(styled(Tone::Faint, format!("   {headers}")).into());
     }
     for row in view.rows.iter().skip(screen.scroll).take(screen.page) {
         let tone = match row.mark {
@@ -178,9 +196,13 @@ fn draw_table(canvas: &mut Canvas, view: &View, region: Area, screen: &mut Scree
             Mark::This | Mark::Alive => Tone::Plain,
         };
         let cells = text(&mut row.cells.iter().map(String::as_str));
-        lines.push(vec![sign(row.mark), plain("  "), Span::new(tone, cells)]);
+        lines.push(Line::from(vec![
+            sign(row.mark),
+            plain("  "),
+            styled(tone, cells),
+        ]));
     }
-    canvas.print(region, &lines);
+    Paragraph::new(lines).render(region, buffer);
 }
 
 /// Returns the widths of the leading columns that fit next to the markers. The name column is
@@ -207,49 +229,54 @@ fn widths(view: &View, room: usize) -> Vec<usize> {
     widths
 }
 
-fn draw_log(canvas: &mut Canvas, view: &View, region: Area) {
+fn draw_log(buffer: &mut Buffer, view: &View, region: Rect) {
     let mut lines = Vec::new();
     if region.height >= 3 {
         let header = "CHANGES, newest first";
-        lines.push(vec![Span::new(Tone::Faint, header)]);
+        lines.push(styled(Tone::Faint, header).into());
     }
-    let room = region.height.saturating_sub(lines.len());
+    let room = usize::from(region.height).saturating_sub(lines.len());
     for (ago, span) in view.log.iter().take(room) {
         let ago = format!("{ago:>10}  ");
-        let left = region.width.saturating_sub(ago.chars().count());
+        let left = usize::from(region.width).saturating_sub(ago.chars().count());
         let text = shortened(&span.text, left);
-        lines.push(vec![
-            Span::new(Tone::Faint, ago),
-            Span::new(span.tone, text),
-        ]);
+        lines.push(styled(Tone::Faint, ago) + styled(span.tone, text));
     }
-    canvas.print(region, &lines);
+    Paragraph::new(lines).render(region, buffer);
 }
 
-fn draw_help(canvas: &mut Canvas, area: Area) {
+fn draw_help(buffer: &mut Buffer, area: Rect) {
     let widest = HELP.iter().map(|line| line.len()).max().unwrap_or(0);
-    let width = (widest + 4).min(area.width);
-    let height = HELP.len().min(area.height);
-    let region = Area {
-        x: area.x + (area.width - width) / 2,
-        y: area.y + (area.height - height) / 2,
-        width,
-        height,
+    let width = widest + 4;
+    let region = area.centered(Length(width as u16), Length(HELP.len() as u16));
+    Clear.render(region, buffer);
+    let lines = Vec::from_iter(HELP.iter().map(|it| Line::from(format!("  {it}"))));
+    (Paragraph::new(lines).style(Style::new().reversed())).render(region, buffer);
+}
+
+fn styled(tone: Tone, text: impl Into<String>) -> text::Span<'static> {
+    let style = Style::new();
+    let style = match tone {
+        Tone::Plain => style,
+        Tone::Strong => style.bold(),
+        Tone::Good => style.green(),
+        Tone::Warn => style.yellow(),
+        Tone::Bad => style.bold().red(),
+        Tone::Faint => style.dim(),
     };
-    let line = |text: &&str| vec![Span::new(Tone::Overlay, format!("  {text:<width$}"))];
-    canvas.print(region, &HELP.iter().map(line).collect::<Vec<_>>());
+    text::Span::styled(text.into(), style)
 }
 
-fn plain(text: impl Into<String>) -> Span {
-    Span::new(Tone::Plain, text)
+fn plain(text: impl Into<String>) -> text::Span<'static> {
+    styled(Tone::Plain, text)
 }
 
-fn sign(mark: Mark) -> Span {
+fn sign(mark: Mark) -> text::Span<'static> {
     let tone = match mark {
         Mark::This => Tone::Strong,
         Mark::Alive => Tone::Good,
         Mark::Suspect => Tone::Warn,
         Mark::Diskless | Mark::Dead => Tone::Bad,
     };
-    Span::new(tone, mark.sign())
+    styled(tone, mark.sign())
 }

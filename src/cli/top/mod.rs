@@ -5,10 +5,15 @@
 //! is separate from the drawing (`draw`). Without a terminal only `--json` works. The terminal is
 //! restored on every exit except SIGKILL.
 
-use std::io::{IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
+use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
-use tokio::signal::unix::{SignalKind, signal};
+use ratatui::backend::{Backend, CrosstermBackend};
+use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
+use ratatui::layout::Rect;
+use ratatui::{DefaultTerminal, Terminal, TerminalOptions, Viewport};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::client::args::ClientArgs;
@@ -16,12 +21,10 @@ use super::client::rpc::Client;
 use super::client::target;
 use super::failure::Failure;
 use super::output::out::{Out, colours_wanted};
-use super::output::terminal::{Ending, Settings};
+use super::output::terminal::Ending;
 
-mod canvas;
 mod change;
 mod draw;
-mod keys;
 mod model;
 mod poll;
 mod poller;
@@ -30,9 +33,7 @@ mod rate;
 mod tests;
 mod view;
 
-use canvas::Canvas;
 use draw::Screen;
-use keys::{Key, spawn_key_reader};
 use model::Model;
 use poller::{PollOutcome, Poller};
 
@@ -42,8 +43,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The redraw interval, which keeps displayed times current.
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
-/// The terminal size to assume if it is unknown.
-const SIZE_DEFAULT: (usize, usize) = (80, 24);
+/// The screen of a terminal that reports no size.
+const AREA_DEFAULT: Rect = Rect::new(0, 0, 80, 24);
 
 /// Arguments of `roundel top`.
 #[derive(Debug, clap::Args)]
@@ -67,7 +68,7 @@ pub struct Args {
 /// `--json` if a call fails. On screen, a board that does not respond is reported and retried, and
 /// then another board is tried.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let terminal = out.is_terminal && std::io::stdin().is_terminal();
+    let terminal = out.is_terminal && io::stdin().is_terminal();
     if !terminal && !args.client.json {
         return Err(Failure::usage(
             "`roundel top` needs a terminal",
@@ -95,53 +96,54 @@ async fn overview(client: &mut Client) -> Result<String, Failure> {
     Ok(replies.to_json())
 }
 
-/// The terminal's current content and capabilities.
-#[derive(Default)]
-struct Terminal {
-    displayed: Option<Canvas>,
-    colours: bool,
-}
-
-impl Terminal {
-    fn show(&mut self, view: &view::View, screen: &mut Screen) -> std::io::Result<()> {
-        let size = terminal_size::terminal_size_of(std::io::stdout());
-        let (width, height) = size.map_or(SIZE_DEFAULT, |(width, height)| {
-            (usize::from(width.0), usize::from(height.0))
-        });
-        let mut canvas = Canvas::new(width, height);
-        draw::draw(&mut canvas, view, screen);
-        let change = canvas.diff(self.displayed.as_ref(), self.colours);
-        self.displayed = Some(canvas);
-        let mut to = std::io::stdout().lock();
-        to.write_all(change.as_bytes())?;
-        to.flush()
-    }
-}
-
 async fn watch(client: Client, interval: Duration) -> Result<(), Failure> {
-    let mut signals = Ending::new()?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut resized = signal(SignalKind::window_change())?;
-    let settings = Settings::keep()?;
+    let signals = (Ending::new()?, signal(SignalKind::interrupt())?);
+    // Its destructor would panic on a terminal that has been closed.
+    let mut terminal = ManuallyDrop::new(take_screen()?);
+    let result = show(&mut terminal, client, interval, signals).await;
+    // A terminal that has been closed needs no restoring.
+    let _ = ratatui::try_restore().and_then(|()| terminal.show_cursor());
+    result
+}
+
+/// Switches to the alternate screen and to raw input.
+fn take_screen() -> io::Result<DefaultTerminal> {
+    let mut terminal = ratatui::try_init()?;
+    // A serial console has no alternate screen, and reports no size.
+    terminal.backend_mut().clear()?;
+    if terminal.get_frame().area().is_empty() {
+        let viewport = Viewport::Fixed(AREA_DEFAULT);
+        let backend = CrosstermBackend::new(io::stdout());
+        return Terminal::with_options(backend, TerminalOptions { viewport });
+    }
+    Ok(terminal)
+}
+
+async fn show(
+    terminal: &mut DefaultTerminal,
+    client: Client,
+    interval: Duration,
+    (mut signals, mut interrupt): (Ending, Signal),
+) -> Result<(), Failure> {
     let mut model = Model::new(client.address().to_string());
-    let mut screen = Screen::default();
-    let started = Instant::now();
-    let mut terminal = Terminal {
-        colours: colours_wanted(),
-        ..Terminal::default()
+    let mut screen = Screen {
+        has_colours: colours_wanted(),
+        ..Screen::default()
     };
-    settings.take_screen()?;
-    let mut keys = spawn_key_reader()?;
+    let started = Instant::now();
+    let mut events = spawn_event_reader()?;
     let mut polls = spawn_poller(Poller::new(client, REPLY_TIMEOUT), interval);
     let mut redraw = tokio::time::interval(REDRAW_INTERVAL);
     loop {
-        let now = started.elapsed();
-        terminal.show(&model.view(now), &mut screen)?;
+        let view = model.view(started.elapsed());
+        terminal.draw(|frame| draw::draw(frame.buffer_mut(), &view, &mut screen))?;
         tokio::select! {
-            key = keys.recv() => match key {
-                Some(key) => if !handle_key(key?, &mut model, &mut screen) {
+            event = events.recv() => match event.transpose()? {
+                Some(Event::Key(key)) => if !handle_key(key, &mut model, &mut screen) {
                     return Ok(());
                 },
+                // For example a new size, which the next drawing takes.
+                Some(_) => {}
                 None => return Ok(()),
             },
             outcome = polls.recv() => match outcome {
@@ -153,11 +155,19 @@ async fn watch(client: Client, interval: Duration) -> Result<(), Failure> {
                 None => return Err(Failure::failed("polling stopped unexpectedly")),
             },
             _ = redraw.tick() => {}
-            _ = resized.recv() => {}
             () = signals.came() => return Ok(()),
             _ = interrupt.recv() => return Ok(()),
         }
     }
+}
+
+/// Spawns a thread that reads the terminal. The read blocks, so the thread may live until the
+/// process exits.
+fn spawn_event_reader() -> io::Result<mpsc::Receiver<io::Result<Event>>> {
+    let (sender, receiver) = mpsc::channel(16);
+    std::thread::Builder::new()
+        .spawn(move || while sender.blocking_send(event::read()).is_ok() {})?;
+    Ok(receiver)
 }
 
 /// Spawns the polling task. The interval counts from one reply to the next request, and is shorter
@@ -181,21 +191,22 @@ fn spawn_poller(mut poller: Poller, interval: Duration) -> mpsc::Receiver<PollOu
 }
 
 /// Handles a key press. Returns false to quit.
-fn handle_key(key: Key, model: &mut Model, screen: &mut Screen) -> bool {
+fn handle_key(key: KeyEvent, model: &mut Model, screen: &mut Screen) -> bool {
     let page = screen.page.max(1);
-    match key {
-        Key::Escape if screen.help => screen.help = false,
-        Key::Interrupt | Key::Escape | Key::Char('q') => return false,
-        Key::Char('h' | '?') => screen.help = !screen.help,
-        Key::Char('s') => model.sort_next(),
-        Key::Char(_) => {}
-        Key::Up => screen.scroll = screen.scroll.saturating_sub(1),
-        Key::Down => screen.scroll = screen.scroll.saturating_add(1),
-        Key::PageUp => screen.scroll = screen.scroll.saturating_sub(page),
-        Key::PageDown => screen.scroll = screen.scroll.saturating_add(page),
-        Key::Home => screen.scroll = 0,
+    match key.code {
+        KeyCode::Char(c) if key.modifiers.contains(KeyModifiers::CONTROL) => return c != 'c',
+        KeyCode::Esc if screen.help => screen.help = false,
+        KeyCode::Esc | KeyCode::Char('q') => return false,
+        KeyCode::Char('h' | '?') => screen.help = !screen.help,
+        KeyCode::Char('s') => model.sort_next(),
+        KeyCode::Up => screen.scroll = screen.scroll.saturating_sub(1),
+        KeyCode::Down => screen.scroll = screen.scroll.saturating_add(1),
+        KeyCode::PageUp => screen.scroll = screen.scroll.saturating_sub(page),
+        KeyCode::PageDown => screen.scroll = screen.scroll.saturating_add(page),
+        KeyCode::Home => screen.scroll = 0,
         // Drawing clamps this to the last page.
-        Key::End => screen.scroll = usize::MAX,
+        KeyCode::End => screen.scroll = usize::MAX,
+        _ => {}
     }
     true
 }

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
+use ratatui::buffer::Buffer;
+use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ratatui::layout::Rect;
+use ratatui::style::{Color, Modifier};
 use serde_json::{Value, json};
 
-use super::canvas::Canvas;
 use super::draw::{Screen, draw};
 use super::handle_key;
-use super::keys::Key;
 use super::model::Model;
 use super::poll::Poll;
 use super::view::{Column, Tone};
@@ -58,15 +60,26 @@ fn second(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-fn draw_canvas(model: &Model, now: Duration, size: (usize, usize), screen: &mut Screen) -> Canvas {
-    let mut canvas = Canvas::new(size.0, size.1);
-    draw(&mut canvas, &model.view(now), screen);
-    canvas
+fn draw_buffer(model: &Model, now: Duration, size: (u16, u16), screen: &mut Screen) -> Buffer {
+    let mut buffer = Buffer::empty(Rect::new(0, 0, size.0, size.1));
+    draw(&mut buffer, &model.view(now), screen);
+    buffer
+}
+
+fn text_of(buffer: &Buffer) -> String {
+    let rows = buffer.content.chunks(buffer.area.width.into());
+    let rows = rows.map(|row| String::from_iter(row.iter().map(|it| it.symbol())));
+    rows.map(|row| row.trim_end().to_owned() + "\n").collect()
 }
 
 /// Renders the screen as text.
-fn render(model: &Model, now: u64, size: (usize, usize)) -> String {
-    draw_canvas(model, second(now), size, &mut Screen::default()).to_string()
+fn render(model: &Model, now: u64, size: (u16, u16)) -> String {
+    text_of(&draw_buffer(
+        model,
+        second(now),
+        size,
+        &mut Screen::default(),
+    ))
 }
 
 fn assert_shows(screen: &str, texts: &[&str]) {
@@ -291,37 +304,41 @@ fn boards_are_sorted_and_scrolled_by_keys() {
     model.on_poll(second(1), poll(&nodes, &json!({})));
     let mut screen = Screen::default();
     let press = |model: &mut Model, screen: &mut Screen, key| {
-        let on = handle_key(key, model, screen);
+        let on = handle_key(KeyEvent::from(key), model, screen);
         (
             on,
-            draw_canvas(model, second(1), (60, 12), screen).to_string(),
+            text_of(&draw_buffer(model, second(1), (60, 12), screen)),
         )
     };
-    let (_, first) = press(&mut model, &mut screen, Key::Home);
+    let (_, first) = press(&mut model, &mut screen, KeyCode::Home);
     assert!(
         first.contains("board-f") && !first.contains("board-0"),
         "{first}"
     );
-    let (_, last) = press(&mut model, &mut screen, Key::End);
+    let (_, last) = press(&mut model, &mut screen, KeyCode::End);
     assert!(
         last.contains("board-0") && !last.contains("board-f"),
         "{last}"
     );
-    let (_, up) = press(&mut model, &mut screen, Key::Up);
+    let (_, up) = press(&mut model, &mut screen, KeyCode::Up);
     assert!(!up.contains("board-0") && up.contains("board-1"), "{up}");
-    press(&mut model, &mut screen, Key::Home);
-    let (_, named) = press(&mut model, &mut screen, Key::Char('s'));
+    press(&mut model, &mut screen, KeyCode::Home);
+    let (_, named) = press(&mut model, &mut screen, KeyCode::Char('s'));
     assert!(
         named.contains("s sort: name") && named.contains("board-0"),
         "{named}"
     );
-    let (_, help) = press(&mut model, &mut screen, Key::Char('?'));
+    let (_, help) = press(&mut model, &mut screen, KeyCode::Char('?'));
     assert!(help.contains("q, Esc, Ctrl-C"), "{help}");
-    let (on, closed) = press(&mut model, &mut screen, Key::Escape);
+    let (on, closed) = press(&mut model, &mut screen, KeyCode::Esc);
     assert!(on && !closed.contains("q, Esc, Ctrl-C"), "{closed}");
-    assert!(!press(&mut model, &mut screen, Key::Escape).0);
-    assert!(!press(&mut model, &mut screen, Key::Char('q')).0);
-    assert!(!handle_key(Key::Interrupt, &mut model, &mut screen));
+    assert!(!press(&mut model, &mut screen, KeyCode::Esc).0);
+    assert!(!press(&mut model, &mut screen, KeyCode::Char('q')).0);
+    assert!(!handle_key(
+        KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL),
+        &mut model,
+        &mut screen
+    ));
 }
 
 #[test]
@@ -330,12 +347,16 @@ fn without_colours_nothing_is_coloured() {
     nodes[1]["alive"] = json!(false);
     let mut model = Model::new("here");
     model.on_poll(second(1), poll(&nodes, &json!({"problems": ["disk full"]})));
-    let canvas = draw_canvas(&model, second(1), (100, 40), &mut Screen::default());
-    for colours in [false, true] {
-        let output = canvas.diff(None, colours);
-        assert_eq!(output.contains("[0;1;31m"), colours, "{output:?}");
-        assert_eq!(output.contains("[0;32m"), colours, "{output:?}");
-        assert!(output.contains("[0;1m"), "{output:?}");
+    for has_colours in [false, true] {
+        let mut screen = Screen {
+            has_colours,
+            ..Screen::default()
+        };
+        let cells = draw_buffer(&model, second(1), (100, 40), &mut screen).content;
+        for colour in [Color::Red, Color::Green] {
+            assert_eq!(cells.iter().any(|it| it.fg == colour), has_colours);
+        }
+        assert!(cells.iter().any(|it| it.modifier == Modifier::BOLD));
     }
 }
 
@@ -382,7 +403,7 @@ proptest! {
     fn any_ring_is_drawn_on_any_screen(
         names in proptest::collection::vec("\\PC{0,40}", 0..40),
         problem in "\\PC{0,300}",
-        size in (0usize..130, 0usize..50),
+        size in (0u16..130, 0u16..50),
         scroll in 0usize..100,
         help: bool,
     ) {
@@ -401,6 +422,6 @@ proptest! {
         model.on_poll(second(1), poll(&nodes, &json!({"problems": [problem]})));
         model.on_failure(second(2), &problem);
         let mut screen = Screen { scroll, help, ..Screen::default() };
-        draw_canvas(&model, second(3), size, &mut screen);
+        draw_buffer(&model, second(3), size, &mut screen);
     }
 }

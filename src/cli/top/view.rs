@@ -17,8 +17,6 @@ pub enum Tone {
     Bad,
     /// Details.
     Faint,
-    /// An overlay in front of all other text.
-    Overlay,
 }
 
 /// A piece of text with a tone.
