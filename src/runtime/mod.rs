@@ -26,8 +26,6 @@ pub mod interface;
 pub mod keyring;
 mod machine;
 pub mod mdns;
-#[cfg(any(target_env = "musl", test))]
-mod memory_compare;
 pub mod memorydir;
 mod offload;
 pub mod opening;
