@@ -5,10 +5,15 @@
 
 use std::process::ExitCode;
 
-use roundel_runtime::block_pool::Allocator;
+use roundel_runtime::allocator::{self, Allocator};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
+
+// SAFETY: the C library calls each function in this section once, before `main`.
+#[unsafe(link_section = ".init_array")]
+#[used]
+static CONSTRUCTOR: extern "C" fn() = allocator::configure;
 
 fn main() -> ExitCode {
     roundel::runtime::worker::inside::serve_if_asked();

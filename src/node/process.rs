@@ -15,9 +15,9 @@ use super::bind::{self, Bound};
 use super::signal::Signals;
 use super::{Node, RunError, system};
 use roundel_config::Config;
+use roundel_runtime::erasure;
 use roundel_runtime::store::OpenError;
 use roundel_runtime::udp::Udp;
-use roundel_runtime::{allocator, erasure};
 
 /// A second restart within this time means that the disk is unusable.
 const RESTART_INTERVAL_MIN: Duration = Duration::from_secs(60);
@@ -117,7 +117,6 @@ pub fn run_supervised(config: Config, address_file: Option<PathBuf>) -> Result<(
 /// # Errors
 /// [`RunError`].
 pub fn run_with(mut config: Config, options: RunOptions) -> Result<(), RunError> {
-    allocator::give_back_large_blocks();
     if config.tolerant {
         bind::replace_unusable(&mut config);
     }

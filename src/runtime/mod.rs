@@ -3,7 +3,6 @@
 pub mod alarm;
 pub mod allocator;
 pub mod background;
-pub mod block_pool;
 pub mod certificate;
 pub mod client;
 pub mod counters;
@@ -40,10 +39,8 @@ pub mod reception;
 pub mod relay;
 mod router;
 mod share;
-mod small_heap;
 pub mod store;
 pub mod stream;
-mod thread_cache;
 pub mod tls;
 pub mod udp;
 pub mod update;

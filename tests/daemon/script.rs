@@ -321,6 +321,30 @@ fn worker_crash_fails_only_its_own_run() {
 }
 
 #[test]
+fn worker_can_map_only_its_program_and_the_allowance_of_scripts() {
+    /// The C library, the stack and the allocator's own tables.
+    const OVERHEAD_BYTES_MAX: u64 = 24 << 20;
+    keyed(|board| {
+        // Blocks of many sizes, each of which takes pages of its own.
+        let fill = "const all = []; for (let n = 0; n < 90; n++) \
+                    all.push(new ArrayBuffer(8 * 1.125 ** n)); all.length";
+        let limits = until("a worker is idle", DEADLINE, || {
+            assert_eq!(job(board, fill).unwrap(), 90);
+            let worker = *workers(board).first().ok_or("it has ended")?;
+            std::fs::read_to_string(format!("/proc/{worker}/limits")).map_err(|it| it.to_string())
+        });
+        let (_, rest) = limits.split_once("Max address space").unwrap();
+        let limit: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
+        let program = std::fs::metadata(ROUNDEL).unwrap().len();
+        let allowance = roundel::runtime::worker::PROCESS_BYTES_MAX as u64;
+        assert!(
+            limit <= program + allowance + OVERHEAD_BYTES_MAX,
+            "{limits}"
+        );
+    });
+}
+
+#[test]
 fn data_is_served_when_workers_cannot_start() {
     let directory = tempfile::tempdir().expect("a directory");
     let program = directory.path().join("roundel");

@@ -32,7 +32,6 @@ use credential::keys_of;
 use handle::Command;
 
 use super::alarm::Alarm;
-use super::block_pool;
 use super::door::FrameConnection;
 use super::http::{self, Gate};
 use super::keyring;
@@ -58,8 +57,6 @@ use roundel_telemetry::operation::{self, Operation};
 const INPUTS_PER_TURN: usize = 64;
 /// Capacity of the queue of calls to the driver.
 const CALLS_WAITING_MAX: usize = limit::OPERATIONS_MAX;
-/// Minimum interval at which unused buffers of blocks are freed. The board does not wake for it.
-const POOL_TRIM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A report from the driver to the node.
 #[derive(Debug)]
@@ -163,7 +160,6 @@ pub struct Driver {
     gate: Arc<Mutex<Gate>>,
     /// The remaining memory budget for HTTPU messages, in KiB.
     httpu: Arc<Semaphore>,
-    pool_trimmed: Time,
     failover: failover::Failover,
     guess: Option<guess::Guess>,
     next_incoming: u64,
@@ -273,7 +269,6 @@ impl Driver {
             unauthenticated: BTreeMap::new(),
             gate: parts.gate,
             httpu: Arc::new(Semaphore::new(limit::HTTPU_BYTES_MAX / 1_024)),
-            pool_trimmed: Time::ZERO,
             failover,
             guess: None,
             next_incoming: 0,
@@ -300,7 +295,6 @@ impl Driver {
 
     /// Runs until every handle is dropped, then closes the store.
     pub async fn run(mut self) {
-        crate::thread_cache::renew();
         let mut packet = vec![0; limit::DATAGRAM_RECEIVE_BYTES_MAX];
         loop {
             let due = self.board.poll_timeout();
@@ -381,11 +375,6 @@ impl Driver {
         if let Some(due) = due.filter(|due| *due <= now.time) {
             self.board.handle_lag(now, now.time.since(due));
             self.board.handle_timeout(now);
-            if now.time.since(self.pool_trimmed) >= POOL_TRIM_INTERVAL {
-                self.pool_trimmed = now.time;
-                block_pool::POOL.trim();
-                crate::thread_cache::renew();
-            }
         }
         self.advance_failover(now.time);
     }

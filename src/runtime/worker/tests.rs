@@ -20,7 +20,7 @@ static BEFORE_MAIN: extern "C" fn() = serve_if_asked;
 extern "C" fn serve_if_asked() {
     let arguments = fs::read("/proc/self/cmdline").unwrap_or_default();
     if arguments.split(|byte| *byte == 0).next() == Some(NAME.as_bytes()) {
-        inside::serve()
+        inside::serve(PROCESS_BYTES_MAX)
     }
 }
 

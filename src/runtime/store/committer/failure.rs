@@ -21,7 +21,7 @@ const REOPENING_PAUSE: Duration = Duration::from_millis(100);
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the store's directory is checked.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval at which free memory is returned. glibc keeps the blocks of a transfer otherwise.
+/// Interval at which free memory is returned. An idle allocator would keep it.
 const TRIM_INTERVAL: Duration = Duration::from_secs(20);
 /// Delay before a failed probe is repeated. Meanwhile the board tells its ring.
 const REPROBE_DELAY: Duration = Duration::from_secs(1);
@@ -35,7 +35,6 @@ impl Committer {
         self.next_watch = Some(now + WATCH_INTERVAL);
         if now >= self.next_trim {
             self.next_trim = now + TRIM_INTERVAL;
-            crate::thread_cache::renew();
             crate::allocator::give_back_pages();
         }
         self.resume_if_space();

@@ -24,7 +24,7 @@ use realm::{Board, Instance, Progress, Source};
 use roundel_script::frame::{self, Order, Report};
 use roundel_script::{Fault, HostCall, HostReply, Realm, RunId};
 
-use super::{IDLE_HEAPS_BYTES_MAX, NAME};
+use super::{IDLE_HEAPS_BYTES_MAX, NAME, PROCESS_BYTES_MAX};
 use crate::allocator;
 
 /// Runs as a worker and never returns, if a board spawned this process as one.
@@ -32,12 +32,12 @@ use crate::allocator;
 /// `main` calls this first, because anything opened earlier would be exposed to scripts.
 pub fn serve_if_asked() {
     if std::env::args_os().next().is_some_and(|name| name == NAME) {
-        serve()
+        serve(PROCESS_BYTES_MAX - allocator::RESERVE_BYTES)
     }
 }
 
-/// Serves the board on descriptors 0 and 1.
-pub(super) fn serve() -> ! {
+/// Serves the board on descriptors 0 and 1. The process may map `growth_bytes` more.
+pub(super) fn serve(growth_bytes: usize) -> ! {
     // SAFETY: a worker is started with its pipes as descriptors 0 and 1, and nothing else here uses
     // them.
     let [orders, reports] = [0, 1].map(|it| File::from(unsafe { OwnedFd::from_raw_fd(it) }));
@@ -55,7 +55,7 @@ pub(super) fn serve() -> ! {
         // SAFETY: no handler is installed, so none can run at a wrong time.
         let _ = unsafe { signal(ending, SigHandler::SigIgn) };
     }
-    if let Err(unfit) = sandbox::enter() {
+    if let Err(unfit) = sandbox::enter(growth_bytes) {
         worker.report(&Report::Unfit(unfit.to_string()));
         exit(1)
     }

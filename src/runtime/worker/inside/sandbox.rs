@@ -19,8 +19,6 @@ use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction
 
 use roundel_script::frame;
 
-use crate::worker::PROCESS_BYTES_MAX;
-
 /// The priority of a `nice` background job, so that a script never slows a put or get.
 const NICE: libc::c_int = 10;
 
@@ -40,11 +38,11 @@ fn sandbox_error<E: Into<io::Error>>(what: &'static str) -> impl FnOnce(E) -> Sa
 }
 
 /// Confines the calling process, which must have a single thread. Descriptors 0 and 1 stay
-/// open.
+/// open, and its address space may grow by `growth_bytes`.
 ///
 /// # Errors
 /// [`SandboxError`]: the process is only partly confined, and must not run any script.
-pub fn enter() -> Result<(), SandboxError> {
+pub fn enter(growth_bytes: usize) -> Result<(), SandboxError> {
     lower_priority();
     read_time_zone();
     let own = fs::read_to_string("/proc/self/statm").map_err(sandbox_error(
@@ -53,7 +51,10 @@ pub fn enter() -> Result<(), SandboxError> {
     ))?;
     close_all_but_pipes();
     let process = [
-        (Resource::RLIMIT_AS, address_space(&own)),
+        (
+            Resource::RLIMIT_AS,
+            address_space(&own) + growth_bytes as libc::rlim_t,
+        ),
         (Resource::RLIMIT_CORE, 0),
         (Resource::RLIMIT_NOFILE, 0),
         (Resource::RLIMIT_NPROC, 0),
@@ -147,14 +148,12 @@ fn close_all_but_pipes() {
     }
 }
 
-/// Returns the address-space limit: the scripts' allowance plus the executable's own pages, of
-/// which debug builds have many. `statm`: proc_pid_statm(5).
+/// Returns the bytes that the process has mapped. `statm`: proc_pid_statm(5).
 fn address_space(statm: &str) -> libc::rlim_t {
     let pages = statm.split(' ').next().and_then(|it| it.parse().ok());
     // SAFETY: sysconf(3) only returns a number.
     let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    let own = pages.unwrap_or(0) * libc::rlim_t::try_from(page_bytes).unwrap_or(4_096);
-    own + PROCESS_BYTES_MAX as libc::rlim_t
+    pages.unwrap_or(0) * libc::rlim_t::try_from(page_bytes).unwrap_or(4_096)
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -206,6 +205,7 @@ const WAKE: u32 = (libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG) as u32;
 /// Offsets in the kernel's `struct seccomp_data`; all of these processors are little-endian.
 const NUMBER: u32 = 0;
 const ARCHITECTURE_AT: u32 = 4;
+const FIRST_ARGUMENT: u32 = 16;
 const SECOND_ARGUMENT: u32 = 16 + 8;
 const THIRD_ARGUMENT: u32 = 16 + 2 * 8;
 
@@ -250,6 +250,14 @@ fn filter() -> Vec<sock_filter> {
             forbid,
         ]);
     }
+    // The allocator names its mappings, on kernels that support that.
+    filter.extend([
+        equal(libc::SYS_prctl as u32, 0, 4),
+        load(FIRST_ARGUMENT),
+        equal(libc::PR_SET_VMA as u32, 0, 1),
+        ignore,
+        forbid,
+    ]);
     filter.extend([
         equal(libc::SYS_futex as u32, 0, 3),
         load(SECOND_ARGUMENT),
@@ -290,7 +298,7 @@ mod tests {
     use nix::unistd::{ForkResult, fork};
 
     use super::*;
-    use crate::worker::syscall;
+    use crate::worker::{PROCESS_BYTES_MAX, syscall};
 
     /// Forks a process that enters the sandbox and runs `act`. Returns its exit status and the name
     /// of the forbidden call that it reports, if any.
@@ -312,7 +320,7 @@ mod tests {
             ForkResult::Child => {
                 // SAFETY: nothing in this child owns descriptor 1.
                 unsafe { libc::dup2(pipe.as_raw_fd(), 1) };
-                let code = match enter() {
+                let code = match enter(PROCESS_BYTES_MAX) {
                     Ok(()) => i32::from(!act()),
                     Err(_) => 99,
                 };
@@ -377,6 +385,15 @@ mod tests {
             SigSet::all().thread_block().is_ok() && std::net::UdpSocket::bind("127.0.0.1:0").is_ok()
         });
         assert_eq!(name, Some("socket"));
+    }
+
+    #[test]
+    fn naming_a_mapping_succeeds_and_other_settings_of_the_process_are_forbidden() {
+        // SAFETY: the filter answers the call, so the kernel reads none of the arguments.
+        let status = confined(|| unsafe { libc::prctl(libc::PR_SET_VMA, 0, 0, 0, 0) } == 0);
+        assert!(exited_cleanly(status), "{status:?}");
+        let (_, name) = confined(|| prctl::set_dumpable(true).is_ok());
+        assert_eq!(name, Some("prctl"));
     }
 
     #[test]
