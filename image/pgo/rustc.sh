@@ -30,8 +30,6 @@ trap 'rm "$options"' EXIT
 {
     echo -profile-summary-hot-count=40000
     echo -profile-summary-cold-count=200
-    # The default of 3,000 would take the ARM binary over its size limit.
-    echo -hot-callsite-threshold=900
     echo -pgso-cold-code-only
     echo -no-pgo-warn-mismatch
     # LLVM compares each function with each name, so it gets only those that mention this crate.

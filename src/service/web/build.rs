@@ -4,11 +4,12 @@
 mod bundle;
 
 use std::error::Error;
-use std::num::NonZeroU64;
+use std::io::Read;
 use std::path::Path;
 use std::{env, fs};
 
-use zopfli::{Format, Options};
+use flate2::Compression;
+use flate2::bufread::GzEncoder;
 
 /// The folder of the page's sources, relative to the crate.
 const SOURCES: &str = "web/assets";
@@ -73,11 +74,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         .into_iter()
         .zip(bundle::link(&sources)?);
     let output = env::var_os("OUT_DIR").ok_or("Cargo has not set OUT_DIR")?;
-    // More iterations gain little, and slow every build down.
-    let options = Options {
-        iteration_count: NonZeroU64::MIN,
-        ..Options::default()
-    };
     for (name, text) in linked.chain([
         ("backup-sh.json", scripts("sh")?),
         ("backup-ps1.json", scripts("ps1")?),
@@ -87,7 +83,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         ("roundel.svg", read("roundel.svg")?),
     ]) {
         let mut gzipped = Vec::new();
-        zopfli::compress(options, Format::Gzip, text.as_bytes(), &mut gzipped)?;
+        GzEncoder::new(text.as_bytes(), Compression::best()).read_to_end(&mut gzipped)?;
         fs::write(Path::new(&output).join(format!("{name}.gz")), gzipped)?;
     }
     Ok(())
