@@ -13,7 +13,7 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
-  # Builds both ARM binaries, checks their sizes, and boots the image in QEMU.
+  # Builds both ARM binaries and the image, and boots the image in QEMU.
   image:
     uses: ./.github/workflows/ci.yml
     with:

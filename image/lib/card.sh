@@ -129,8 +129,8 @@ make_card() {
     (cd "$boot" && find . -mindepth 1 -maxdepth 1 | sort | while read -r file; do
         mcopy -s -m -i "$top/$fat" "$file" ::/
     done)
-    [ "$(stat -c %s "$work/root.squashfs")" -le $((root_size * 1048576 - 4096)) ] ||
-        fail "the root file system exceeds its slot ($root_size MiB, less 4 KiB for the update header)"
+    [ "$(stat -c %s "$work/root.squashfs")" -le $((root_size * 1048576 * 4 / 5)) ] ||
+        fail "the root file system must leave a fifth of its slot of $root_size MiB for later releases"
     ext4=$work/data.ext4
     rm -f "$ext4"
     truncate -s "${data_size}M" "$ext4"

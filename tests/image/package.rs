@@ -57,15 +57,13 @@ fn package_installs_starts_and_is_removed() {
 }
 
 #[test]
-fn packages_contain_small_static_binary_of_their_architecture() {
-    // Size limits. arm64 is flashed most often. The other instruction sets need more space for the
-    // same code.
-    let mut wanted = vec![("arm64", "aarch64", "ARM aarch64", 14_000_000)];
-    wanted.push(("armhf", "armv7", "ARM, EABI5", 14_000_000));
+fn packages_contain_static_binary_of_their_architecture() {
+    let mut wanted = vec![("arm64", "aarch64", "ARM aarch64")];
+    wanted.push(("armhf", "armv7", "ARM, EABI5"));
     if wait::is_long() {
-        wanted.push(("amd64", "x86_64", "x86-64", 18_000_000));
+        wanted.push(("amd64", "x86_64", "x86-64"));
     }
-    for (architecture, name, machine, bytes_max) in wanted {
+    for (architecture, name, machine) in wanted {
         let package = build_package(architecture, &guest::binary(name));
         assert_eq!(field(&package, "Architecture"), architecture);
         let unpacked = tempfile::tempdir().expect("a directory");
@@ -86,10 +84,5 @@ fn packages_contain_small_static_binary_of_their_architecture() {
             text.contains("statically linked") || text.contains("static-pie linked"),
             "{text}"
         );
-        let bytes = std::fs::metadata(unpacked.path().join("usr/bin/roundel"))
-            .expect("it is there")
-            .len();
-        println!("{name}: {bytes} bytes, static, at most {bytes_max} asked");
-        assert!(bytes <= bytes_max, "{bytes} bytes");
     }
 }

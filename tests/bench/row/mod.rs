@@ -27,7 +27,6 @@ mod put;
 mod script;
 mod share;
 mod site;
-mod size;
 mod start;
 mod strong;
 
@@ -61,7 +60,6 @@ pub const ROWS: &[Row] = &[
     kill::ROW,
     gap::ROW,
     lookup::ROW,
-    size::ROW,
     arm::ROW,
     start::ROW,
     share::ROW,

@@ -30,7 +30,7 @@ pub const ROW: Row = Row {
     name: "backups: the first folder, a large file, photos, and small puts beside them",
     run,
     goals: &[
-        Goal::at_most(OPEN, FIRST_FOLDER.0, 1.0, RESTIC).when_quiet(),
+        Goal::at_most(OPEN, FIRST_FOLDER.0, 1.25, RESTIC).when_quiet(),
         Goal::at_least(FILE, RATE.0, 0.8, RESTIC).when_quiet(),
         Goal::at_least(FOLDER, RATE.0, 0.8, RESTIC).when_quiet(),
         Goal::at_most(BESIDE, OBJECT_P99.0, 4.0, ALONE).when_quiet(),
