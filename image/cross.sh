@@ -1,12 +1,12 @@
 #!/bin/sh
-# Builds the static binary of one architecture, without a container: Debian's compiler and standard
-# library (one version, so that the library can be built from source) and zig as the linker.
+# Builds the static binary of one architecture, without a container: the standard library from
+# source, and zig as the linker.
 set -eu
 
 usage() {
     cat <<'TEXT'
 usage: image/cross.sh ARCHITECTURE [--check | --test]
-       image/cross.sh --tools | --missing
+       image/cross.sh --tools | --missing | --compiler
 
 Compiles roundel as a static binary and prints its path.
 
@@ -15,9 +15,13 @@ Compiles roundel as a static binary and prints its path.
   --test        build each crate's unit tests and the scenario tests instead of the program
   --tools       install the missing build tools and exit
   --missing     print the missing build tools, each after the place of its installation, and exit
+  --compiler    print the path of the compiler and exit
 
-Missing tools are installed automatically: Debian's rustc-web, cargo-web and rust-web-src (this needs
-root), and cargo-zigbuild, ziglang and libclang from PyPI, in target/cross/venv. If you have Docker,
+ROUNDEL_RUSTC names the compiler. The default is your own rustc if it has the standard library's source
+(`rustup component add rust-src`), and otherwise Debian's.
+
+Missing tools are installed automatically: for Debian's compiler rustc-web, cargo-web and rust-web-src (this
+needs root), and cargo-zigbuild, ziglang and libclang from PyPI, in target/cross/venv. If you have Docker,
 `cross build --profile board --target TRIPLE` is an alternative; see Cross.toml.
 TEXT
 }
@@ -32,7 +36,7 @@ case ${1:-} in
 aarch64 | arm64) triple=aarch64-unknown-linux-musl ;;
 armv7 | armhf) triple=armv7-unknown-linux-musleabihf ;;
 x86_64 | amd64) triple=x86_64-unknown-linux-musl ;;
---tools | --missing) triple= ;;
+--tools | --missing | --compiler) triple= ;;
 --help | -h) usage && exit 0 ;;
 *) usage >&2 && exit 2 ;;
 esac
@@ -43,8 +47,16 @@ case ${2:-} in
 *) usage >&2 && exit 2 ;;
 esac
 
+rustc=${ROUNDEL_RUSTC:-/usr/bin/rustc}
+if [ -z "${ROUNDEL_RUSTC:-}" ] && sysroot=$(rustc --print sysroot 2>/dev/null) &&
+    [ -d "$sysroot/lib/rustlib/src/rust/library" ]; then
+    rustc=$sysroot/bin/rustc
+fi
+[ "$1" != --compiler ] || { echo "$rustc" && exit 0; }
+
 compiler="rustc-web cargo-web rust-web-src"
 lacks_compiler() {
+    [ "$rustc" = /usr/bin/rustc ] || return 1
     ! [ -x /usr/bin/rustc ] || ! [ -x /usr/bin/cargo ] || ! [ -d /usr/src/rustc-web ] &&
         ! dpkg -s rust-web-src >/dev/null 2>&1
 }
@@ -78,8 +90,8 @@ fi
 [ -n "$triple" ] || exit 0
 packages=$("$venv/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 
-export PATH="/usr/bin:$venv/bin:/bin:/usr/sbin:/sbin"
-export RUSTC=/usr/bin/rustc
+export PATH="${rustc%/*}:/usr/bin:$venv/bin:/bin:/usr/sbin:/sbin"
+export RUSTC="$rustc"
 # The settings that `cross` uses too. Those of the target come last, and take precedence.
 while read -r setting; do
     export "$setting"
@@ -101,6 +113,7 @@ export BINDGEN_EXTRA_CLANG_ARGS="$headers"
 # zig brings the start files of musl. Paths of this machine do not belong into what is flashed.
 export RUSTFLAGS="$RUSTFLAGS -C link-self-contained=no --remap-path-prefix=$PWD=roundel \
 --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo"
+[ "$rustc" = /usr/bin/rustc ] || RUSTFLAGS="$RUSTFLAGS --remap-path-prefix=${rustc%/bin/*}=rust"
 export CARGO_TARGET_DIR="$PWD/target/cross"
 # A test run has programs unwind; what is flashed is as Cargo.toml says.
 unset RUSTUP_TOOLCHAIN CARGO CARGO_PROFILE_RELEASE_PANIC

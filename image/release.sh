@@ -180,7 +180,7 @@ build_model() {
 select_models
 check_options
 check_programs
-[ -z "$(git status --porcelain)" ] || progress "warning: the release includes uncommitted changes"
+[ -z "$(git status --porcelain -- . ":!image/pgo/*.xz")" ] || progress "warning: the release includes uncommitted changes"
 
 # The output directory only ever receives complete models.
 mkdir -p target/image/work

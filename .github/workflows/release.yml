@@ -28,7 +28,7 @@ jobs:
   release:
     needs: [test, image, shipped]
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
         with:
@@ -45,8 +45,8 @@ jobs:
             gh release download "$previous" --pattern '*.unsigned' --dir target/previous
           fi
 
-      # The build needs Debian 12's compiler and package archive. buildah needs --privileged to
-      # create namespaces inside a container.
+      # The build needs Debian 12's package archive. buildah needs --privileged to create namespaces
+      # inside a container. A profile fits only the compiler that recorded it.
       - name: Build
         env:
           PUBLISHER_KEY: ${{ secrets.PUBLISHER_KEY }}
@@ -54,15 +54,17 @@ jobs:
           docker run --rm --privileged --volume "$PWD:/src" --workdir /src \
             --env DEBIAN_FRONTEND=noninteractive --env TAG="$GITHUB_REF_NAME" --env PUBLISHER_KEY \
             --env RELEASES="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases" \
-            debian:12 sh -euc '
+            rust:1.100-bookworm sh -euc '
+              rustup component add rust-src llvm-tools
               apt-get update -q
               image/release.sh --packages |
-                xargs apt-get install -q -y --no-install-recommends ca-certificates
+                xargs apt-get install -q -y --no-install-recommends ca-certificates iproute2
               git config --global --add safe.directory /src
               if [ -n "$PUBLISHER_KEY" ]; then
                 printenv PUBLISHER_KEY >/publisher.key && set -- --sign /publisher.key
               fi
               unset PUBLISHER_KEY
+              image/pgo/record.sh
               image/release.sh "$@" --tag "$TAG" --base-url "$RELEASES/download/$TAG" \
                 --previous target/previous
             '
@@ -73,6 +75,6 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          gh release create "$GITHUB_REF_NAME" target/dist/* --draft --verify-tag \
+          gh release create "$GITHUB_REF_NAME" target/dist/* image/pgo/*.xz --draft --verify-tag \
             --title "roundel ${GITHUB_REF_NAME#v}" \
             --notes "See docs/starting/install.md for which file to download, and CHANGELOG.md for what changed."

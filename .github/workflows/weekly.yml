@@ -42,6 +42,29 @@ jobs:
           cargo install --locked cargo-deny
           cargo deny --locked check
 
+  # The way to the static binaries that Cross.toml describes.
+  cross:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [aarch64-unknown-linux-musl, armv7-unknown-linux-musleabihf]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+
+      - name: Build with cross
+        env:
+          TARGET: ${{ matrix.target }}
+        run: |
+          rustup default 1.100
+          rustup component add rust-src
+          cargo install cross --version 0.2.5 --locked
+          cross build --locked --profile board --target "$TARGET"
+          file "target/$TARGET/board/roundel" | grep -E 'ARM.*static'
+
   # Fails if the code has moved away from the recorded profile (image/pgo/readme.md).
   profile:
     runs-on: ubuntu-24.04

@@ -69,13 +69,25 @@ if [[ ${1:-} == --in-namespace ]]; then
 fi
 
 image/cross.sh --tools
-llvm=$(/usr/bin/rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
-apt-get install -q -y --no-install-recommends curl gcc xz-utils "llvm-$llvm" "libclang-rt-$llvm-dev"
+rustc=$(image/cross.sh --compiler)
+apt-get install -q -y --no-install-recommends curl gcc xz-utils
+# The profile's tool and runtime must have the compiler's version of LLVM.
+if [[ $rustc == /usr/bin/rustc ]]; then
+    llvm=$("$rustc" -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+    apt-get install -q -y --no-install-recommends "llvm-$llvm" "libclang-rt-$llvm-dev"
+    profdata=llvm-profdata-$llvm
+    runtime=$(dpkg -L "libclang-rt-$llvm-dev" | grep -F rt.profile-x86_64.a)
+else
+    libraries=$("$rustc" --print target-libdir)
+    profdata=$libraries/../bin/llvm-profdata
+    runtime=$(echo "$libraries"/libprofiler_builtins-*.rlib)
+    [[ -x $profdata ]] || { echo "llvm-profdata is missing; run: rustup component add llvm-tools" >&2 && exit 1; }
+fi
 work=$PWD/target/cross/instrumented/ring
 rm -rf "$work" && mkdir -p "$work"
 # Debian's build of the profiler's runtime calls two functions that only glibc has.
 cc -r -o "$work/runtime.o" -u __llvm_profile_runtime -u __llvm_profile_instrument_target \
-    "$(dpkg -L "libclang-rt-$llvm-dev" | grep -F rt.profile-x86_64.a)" -x c - <<'C'
+    "$runtime" -x c - <<'C'
 #include <stdarg.h>
 #include <stdio.h>
 #define FORWARD(call) { va_list rest; va_start(rest, format); int n = call; va_end(rest); return n; }
@@ -86,12 +98,12 @@ C
 binary=$PWD/$(PROFILER_RUNTIME=$work/runtime.o image/cross.sh x86_64)
 unshare --net "$script" --in-namespace "$binary" "$work"
 
-"llvm-profdata-$llvm" merge "$work"/*/board.profraw --output "$work/all"
+"$profdata" merge "$work"/*/board.profraw --output "$work/all"
 rm "$work"/*/board.profraw
 
 # records PROFILE: prints a paragraph for each function.
 records() {
-    "llvm-profdata-$llvm" merge --text "$1" | grep -v '^[#:]'
+    "$profdata" merge --text "$1" | grep -v '^[#:]'
 }
 
 # functions COUNT: prints the record of each function with a block that ran this often: its name,
@@ -120,7 +132,7 @@ if [[ ${1:-} == --check ]]; then
 fi
 
 { echo :ir && functions 5000; } >"$work/profile.txt"
-"llvm-profdata-$llvm" merge "$work/profile.txt" --output "$work/profile"
+"$profdata" merge "$work/profile.txt" --output "$work/profile"
 xz -9e <"$work/profile" >image/pgo/profile.xz
 # Without `minsize` a function is compiled as at level "s", and without `optsize` too as at level 2.
 {
