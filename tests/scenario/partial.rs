@@ -313,7 +313,7 @@ fn separately_founded_rings_merge_and_an_idle_ring_writes_nothing() {
 fn neighbours_with_different_rosters_exchange_them_rarely() {
     // The positions of the boards decide how many fingers each must look up, so they are fixed.
     let lines = include_str!("../sim/identity.txt").lines().take(24);
-    let keys = lines.map(|line| hex::decode(line).ok().expect("an identity is hex"));
+    let keys = lines.map(|line| hex::decode(line).expect("an identity is hex"));
     let (mut world, all) = start_ring(World::with_keys(&Vec::from_iter(keys)));
     put_many(&mut world, &all, 60);
     world.run_for(SECOND * 20);
