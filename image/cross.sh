@@ -130,7 +130,8 @@ if [ "${2:-}" = --check ]; then
     # Build scripts still compile their C sources.
     export CFLAGS=-O0 CARGO_TARGET_DIR="$PWD/target/cross/check"
     export ZIG="$CARGO_ZIGBUILD_ZIG_PATH" CARGO_ZIGBUILD_ZIG_PATH="$PWD/image/lib/zig_check.sh"
-    cargo-zigbuild check $options --bin roundel
+    # Otherwise the macros and build scripts would be optimised too.
+    cargo-zigbuild check $options --config 'profile.board.package."*".opt-level=0' --bin roundel
 elif [ -n "$tests" ]; then
     # Tests unwind; and they are not flashed, so what takes longest is left out.
     export CARGO_PROFILE_BOARD_LTO=off CARGO_PROFILE_BOARD_CODEGEN_UNITS=16
