@@ -1,4 +1,4 @@
-//! What interactive verbs share: the terminal's settings, and the signals that end them.
+//! Restores the terminal's settings, and handles the signals that end an interactive verb.
 
 use std::io::{self, Write};
 use std::panic;

@@ -1,6 +1,6 @@
 //! The XML of S3, read and written without a tree.
 //!
-//! It differs from the tree of `wire/xml` in two ways. A document may have 2 MiB, so only one child
+//! S3 cannot use `wire/xml::Element`, for two reasons. A document may have 2 MiB, so only one child
 //! of the root is in memory at a time. And text is never trimmed and may hold control characters,
 //! as keys do. Like S3, the writer sends those as character references, which strict parsers
 //! refuse; such clients list with `encoding-type=url`.
