@@ -3,7 +3,7 @@
 //! | Module | |
 //! |---|---|
 //! | [`args`], [`target`] | the shared arguments; the board that they select |
-//! | [`rpc`], [`tls`], [`credential`] | JSON-RPC over HTTP; TLS; authentication |
+//! | [`rpc`], [`credential`] | JSON-RPC over HTTP and TLS; authentication |
 //! | [`fleet`], `feed` | failover to another board of the ring; the changes of a watch |
 //! | `login`, `sudo` | the stored boards and token; the account that they are stored for |
 //! | `authority`, `proof` | the ring's certificate authority; the board that may get a token |
