@@ -6,7 +6,7 @@ set -eu
 usage() {
     cat <<'TEXT'
 usage: image/cross.sh ARCHITECTURE [--check | --test]
-       image/cross.sh --tools | --missing | --compiler
+       image/cross.sh --tools | --missing
 
 Compiles roundel as a static binary and prints its path.
 
@@ -14,14 +14,10 @@ Compiles roundel as a static binary and prints its path.
   --check       only check that the program compiles
   --test        build each crate's unit tests and the scenario tests instead of the program
   --tools       install the missing build tools and exit
-  --missing     print the missing build tools, each after the place of its installation, and exit
-  --compiler    print the path of the compiler and exit
+  --missing     print the missing build tools, after the place of their installation, and exit
 
-ROUNDEL_RUSTC names the compiler. The default is your own rustc if it has the standard library's source
-(`rustup component add rust-src`), and otherwise Debian's.
-
-Missing tools are installed automatically: for Debian's compiler rustc-web, cargo-web and rust-web-src (this
-needs root), and cargo-zigbuild, ziglang and libclang from PyPI, in target/cross/venv. If you have Docker,
+Missing tools are installed automatically: the component rust-src with rustup, and cargo-zigbuild, ziglang
+and libclang from PyPI, in target/cross/venv. If you have Docker,
 `cross build --profile board --target TRIPLE` is an alternative; see Cross.toml.
 TEXT
 }
@@ -36,7 +32,7 @@ case ${1:-} in
 aarch64 | arm64) triple=aarch64-unknown-linux-musl ;;
 armv7 | armhf) triple=armv7-unknown-linux-musleabihf ;;
 x86_64 | amd64) triple=x86_64-unknown-linux-musl ;;
---tools | --missing | --compiler) triple= ;;
+--tools | --missing) triple= ;;
 --help | -h) usage && exit 0 ;;
 *) usage >&2 && exit 2 ;;
 esac
@@ -47,18 +43,10 @@ case ${2:-} in
 *) usage >&2 && exit 2 ;;
 esac
 
-rustc=${ROUNDEL_RUSTC:-/usr/bin/rustc}
-if [ -z "${ROUNDEL_RUSTC:-}" ] && sysroot=$(rustc --print sysroot 2>/dev/null) &&
-    [ -d "$sysroot/lib/rustlib/src/rust/library" ]; then
-    rustc=$sysroot/bin/rustc
-fi
-[ "$1" != --compiler ] || { echo "$rustc" && exit 0; }
-
-compiler="rustc-web cargo-web rust-web-src"
-lacks_compiler() {
-    [ "$rustc" = /usr/bin/rustc ] || return 1
-    ! [ -x /usr/bin/rustc ] || ! [ -x /usr/bin/cargo ] || ! [ -d /usr/src/rustc-web ] &&
-        ! dpkg -s rust-web-src >/dev/null 2>&1
+sysroot=$(rustc --print sysroot) ||
+    fail "rustc is missing; install Rust with rustup, or keep your PATH: sudo -E env \"PATH=\$PATH\" COMMAND"
+lacks_source() {
+    ! [ -d "$sysroot/lib/rustlib/src/rust/library" ]
 }
 # What compiles and links is a part of what comes out: other versions make another binary.
 tools="cargo-zigbuild==0.25.1 ziglang==0.17.1 libclang==18.1.1"
@@ -67,18 +55,15 @@ lacks_tools() {
     [ "$(cat "$venv/tools" 2>/dev/null)" != "$tools" ]
 }
 if [ "$1" = --missing ]; then
-    ! lacks_compiler || echo "system $compiler"
-    ! lacks_tools || echo "cross $tools"
+    absent=
+    ! lacks_source || absent=" rustup's rust-src"
+    ! lacks_tools || absent="$absent $tools"
+    [ -z "$absent" ] || echo "cross$absent"
     exit 0
 fi
 
-if lacks_compiler; then
-    [ "$(id -u)" -eq 0 ] || fail "the compiler is missing; run as root: apt-get install $compiler"
-    apt-get update -q >&2
-    # shellcheck disable=SC2086
-    DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends --no-remove \
-        $compiler xz-utils >&2
-fi
+! lacks_source || rustup component add rust-src >&2 ||
+    fail "cannot install the standard library's source; see rustup's error above"
 if lacks_tools; then
     mkdir -p target/cross
     python3 -m venv "$venv" || fail "cannot create a Python virtual environment; install python3-venv"
@@ -90,8 +75,7 @@ fi
 [ -n "$triple" ] || exit 0
 packages=$("$venv/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 
-export PATH="${rustc%/*}:/usr/bin:$venv/bin:/bin:/usr/sbin:/sbin"
-export RUSTC="$rustc"
+export PATH="$sysroot/bin:/usr/bin:$venv/bin:/bin:/usr/sbin:/sbin"
 # The settings that `cross` uses too. Those of the target come last, and take precedence.
 while read -r setting; do
     export "$setting"
@@ -112,8 +96,7 @@ done
 export BINDGEN_EXTRA_CLANG_ARGS="$headers"
 # zig brings the start files of musl. Paths of this machine do not belong into what is flashed.
 export RUSTFLAGS="$RUSTFLAGS -C link-self-contained=no --remap-path-prefix=$PWD=roundel \
---remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo"
-[ "$rustc" = /usr/bin/rustc ] || RUSTFLAGS="$RUSTFLAGS --remap-path-prefix=${rustc%/bin/*}=rust"
+--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo --remap-path-prefix=$sysroot=rust"
 export CARGO_TARGET_DIR="$PWD/target/cross"
 # A test run has programs unwind; what is flashed is as Cargo.toml says.
 unset RUSTUP_TOOLCHAIN CARGO CARGO_PROFILE_RELEASE_PANIC
@@ -124,8 +107,7 @@ done
 # One time for every commit: C sources are built anew when it changes, and all that links them.
 export SOURCE_DATE_EPOCH=1
 
-# Debian's compiler is older than the rust-version of Cargo.toml (docs/developing/contributing.md).
-options="--locked --ignore-rust-version --target $triple --profile board"
+options="--locked --target $triple --profile board"
 if [ "${2:-}" = --check ]; then
     # Build scripts still compile their C sources.
     export CFLAGS=-O0 CARGO_TARGET_DIR="$PWD/target/cross/check"

@@ -41,7 +41,7 @@ jobs:
             --volume node:/opt/node --workdir /src --env DEBIAN_FRONTEND=noninteractive --env TARGETS \
             rust:1.100-bookworm sh -euc '
               export PATH=/opt/node/bin:$PATH
-              rustup component add clippy rustfmt rust-src
+              rustup component add clippy rustfmt
               git config --global --add safe.directory /src
               .ci/run $TARGETS
             '

@@ -55,7 +55,6 @@ jobs:
             --env DEBIAN_FRONTEND=noninteractive --env TAG="$GITHUB_REF_NAME" --env PUBLISHER_KEY \
             --env RELEASES="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases" \
             rust:1.100-bookworm sh -euc '
-              rustup component add rust-src llvm-tools
               apt-get update -q
               image/release.sh --packages |
                 xargs apt-get install -q -y --no-install-recommends ca-certificates iproute2

@@ -69,31 +69,18 @@ if [[ ${1:-} == --in-namespace ]]; then
 fi
 
 image/cross.sh --tools
-rustc=$(image/cross.sh --compiler)
 apt-get install -q -y --no-install-recommends curl gcc xz-utils
 # The profile's tool and runtime must have the compiler's version of LLVM.
-if [[ $rustc == /usr/bin/rustc ]]; then
-    llvm=$("$rustc" -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
-    apt-get install -q -y --no-install-recommends "llvm-$llvm" "libclang-rt-$llvm-dev"
-    profdata=llvm-profdata-$llvm
-    runtime=$(dpkg -L "libclang-rt-$llvm-dev" | grep -F rt.profile-x86_64.a)
-else
-    libraries=$("$rustc" --print target-libdir)
-    profdata=$libraries/../bin/llvm-profdata
-    runtime=$(echo "$libraries"/libprofiler_builtins-*.rlib)
-    [[ -x $profdata ]] || { echo "llvm-profdata is missing; run: rustup component add llvm-tools" >&2 && exit 1; }
-fi
+rustup component add llvm-tools
+libraries=$(rustc --print target-libdir)
+profdata=$libraries/../bin/llvm-profdata
 work=$PWD/target/cross/instrumented/ring
 rm -rf "$work" && mkdir -p "$work"
-# Debian's build of the profiler's runtime calls two functions that only glibc has.
+# The profiler's runtime is built for glibc, and calls one function by a name that musl lacks.
 cc -r -o "$work/runtime.o" -u __llvm_profile_runtime -u __llvm_profile_instrument_target \
-    "$runtime" -x c - <<'C'
-#include <stdarg.h>
-#include <stdio.h>
-#define FORWARD(call) { va_list rest; va_start(rest, format); int n = call; va_end(rest); return n; }
-int __fprintf_chk(FILE *to, int flag, const char *format, ...) FORWARD(vfprintf(to, format, rest))
-int __snprintf_chk(char *to, size_t most, int flag, size_t size, const char *format, ...)
-    FORWARD(vsnprintf(to, most, format, rest))
+    "$libraries"/libprofiler_builtins-*.rlib -x c - <<'C'
+#include <string.h>
+char *__strdup(const char *text) { return strdup(text); }
 C
 binary=$PWD/$(PROFILER_RUNTIME=$work/runtime.o image/cross.sh x86_64)
 unshare --net "$script" --in-namespace "$binary" "$work"
