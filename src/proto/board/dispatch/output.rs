@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Answer, Board, LinkCommand, Phase, RelayedRequest, Route, Transmit};
+use crate::board::{Answer, Board, LinkCommand, Phase, RelayedRequest, Route, Transmit};
 use roundel_base::call::Event;
 use roundel_base::program::Program;
 use roundel_base::program::firing::{Firing, Misfire};

@@ -1,7 +1,7 @@
 //! Dispatches the results of loads and stores to the parts that requested them.
 
-use super::Board;
-use super::context::{LoadPurpose, StorePurpose};
+use crate::board::Board;
+use crate::board::context::{LoadPurpose, StorePurpose};
 use roundel_base::integrity::DiskEvent;
 use roundel_base::store::{LoadId, Loaded, Outcome, StoreError, StoreId};
 use roundel_base::time::Now;

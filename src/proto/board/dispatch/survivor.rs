@@ -1,6 +1,6 @@
 //! The inputs, outputs and calls of the `pair` part.
 
-use super::Board;
+use crate::board::Board;
 use roundel_base::call::{CallError, CallId, Reply, StrongCall};
 use roundel_base::pair::{MandateCause, PairState, RouterQuery, RouterReply};
 use roundel_base::time::Now;
@@ -35,7 +35,7 @@ impl Board {
 
     /// Executes a call on claims or locks: by the voters, or in memory if they have no quorum. A
     /// strict claim is in memory only if no other board can have one.
-    pub(super) fn call_claims(
+    pub(in crate::board) fn call_claims(
         &mut self,
         id: CallId,
         call: StrongCall,

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use super::context::Rule;
 use super::own::uses_own_keys;
-use super::{Board, Phase};
+use crate::board::context::Rule;
+use crate::board::{Board, Phase};
 use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::{Call, CallError, StrongCall};
 use roundel_base::id::Id;
@@ -37,7 +37,7 @@ impl Board {
     }
 
     /// Fails if the activity rules a call out. Otherwise the call's own quorum decides.
-    pub(super) fn check_activity(&self, call: &Call) -> Result<(), CallError> {
+    pub(in crate::board) fn check_activity(&self, call: &Call) -> Result<(), CallError> {
         let reason = match self.refusing() {
             Some(Activity::Out) if !is_allowed_when_out(call) => {
                 "this board was revoked, and serves nothing; use another board of the ring. \

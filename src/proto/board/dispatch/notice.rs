@@ -1,13 +1,13 @@
 //! Dispatches the notices between parts.
 
-use super::Board;
-use super::bucket::Form;
-use super::context::{AsideReason, DataEvent, Notice};
+use crate::board::Board;
+use crate::board::bucket::Form;
+use crate::board::context::{AsideReason, DataEvent, Notice};
 use roundel_base::call::Reply;
 
 impl Board {
     /// Dispatches all queued notices.
-    pub(super) fn dispatch_notices(&mut self) {
+    pub(in crate::board) fn dispatch_notices(&mut self) {
         while let Some(notice) = self.cx.notices.pop_front() {
             self.dispatch_notice(notice);
         }

@@ -1,9 +1,9 @@
 //! Dispatches messages from other boards to the parts that handle them.
 
-use super::Board;
-use super::call::{FORWARDED_BYTES_MAX, FinishedCall};
-use super::context::{CallPurpose, DataEvent, PeerPage, Phase};
-use super::link::is_routable;
+use crate::board::Board;
+use crate::board::call::{FORWARDED_BYTES_MAX, FinishedCall};
+use crate::board::context::{CallPurpose, DataEvent, PeerPage, Phase};
+use crate::board::link::is_routable;
 use roundel_base::call::{CallError, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -25,7 +25,7 @@ fn page(prefix: String, after: Option<Key>, limit: u32) -> PageRequest {
 
 impl Board {
     /// Handles a message from an authenticated peer.
-    pub(super) fn handle_message(&mut self, from: Id, message: Message) {
+    pub(in crate::board) fn handle_message(&mut self, from: Id, message: Message) {
         match message {
             Message::RingCall { call, body } => self.handle_ring_call(from, call, body),
             Message::RingReply { call, body } => {
@@ -126,7 +126,7 @@ impl Board {
         }
     }
 
-    pub(super) fn handle_data_event(&mut self, event: DataEvent) {
+    pub(in crate::board) fn handle_data_event(&mut self, event: DataEvent) {
         match &event {
             DataEvent::Equal(id) => self.member.membership.end_resync_of(id),
             DataEvent::Damaged => {
@@ -199,12 +199,12 @@ impl Board {
     }
 
     /// Calls another board. [`Board::on_call_finished`] receives the reply, failure or timeout.
-    pub(super) fn ring_call(&mut self, to: &Id, body: RingCall, purpose: CallPurpose) {
+    pub(in crate::board) fn ring_call(&mut self, to: &Id, body: RingCall, purpose: CallPurpose) {
         self.calls.begin(&mut self.cx, to, body, purpose);
     }
 
     /// Passes the reply to a call, or its absence, to the part that made the call.
-    pub(super) fn on_call_finished(&mut self, finished: Option<FinishedCall>) {
+    pub(in crate::board) fn on_call_finished(&mut self, finished: Option<FinishedCall>) {
         let Some((from, purpose, reply)) = finished else {
             return;
         };
@@ -261,7 +261,7 @@ impl Board {
 
     /// Handles a call from another board.
     // Long function: one arm for each call.
-    pub(super) fn handle_ring_call(&mut self, from: Id, call: u64, body: RingCall) {
+    pub(in crate::board) fn handle_ring_call(&mut self, from: Id, call: u64, body: RingCall) {
         let reply = match body {
             RingCall::Join {
                 generation,
@@ -354,7 +354,7 @@ impl Board {
     }
 
     /// Handles a join request. In mode `partial` it may be redirected to a nearer board.
-    pub(super) fn admit(
+    pub(in crate::board) fn admit(
         &mut self,
         from: Id,
         membership: (u32, Option<ClusterId>),
@@ -366,7 +366,7 @@ impl Board {
     }
 
     /// Returns the best known address of a board.
-    pub(super) fn endpoint_of(&self, id: &Id) -> Option<SocketAddr> {
+    pub(in crate::board) fn endpoint_of(&self, id: &Id) -> Option<SocketAddr> {
         let contact = self.cx.roster_contact(id);
         let announced = contact
             .or_else(|| self.routing.contact(id))
@@ -379,19 +379,19 @@ impl Board {
     }
 
     /// Opens a link to a member without queuing a message for it.
-    pub(super) fn connect(&mut self, id: &Id) {
+    pub(in crate::board) fn connect(&mut self, id: &Id) {
         if let Some(endpoint) = self.endpoint_of(id) {
             self.links.open_link(&mut self.cx, endpoint, Some(*id));
         }
     }
 
     /// Fails everything that waits for an unreachable board.
-    pub(super) fn on_peer_failed(&mut self, peer: &Id) {
+    pub(in crate::board) fn on_peer_failed(&mut self, peer: &Id) {
         self.abort_exchanges(peer, false);
     }
 
     /// Like [`Board::on_peer_failed`], but the reads and writes of clients get a new link.
-    pub(super) fn on_link_lost(&mut self, peer: &Id) {
+    pub(in crate::board) fn on_link_lost(&mut self, peer: &Id) {
         let may_resend = self.cx.phase == Phase::Joined && self.cx.is_online(peer);
         self.abort_exchanges(peer, may_resend);
     }
@@ -412,7 +412,7 @@ impl Board {
     }
 
     /// Forwards a request to another board's service.
-    pub(super) fn forward(
+    pub(in crate::board) fn forward(
         &mut self,
         purpose: CallPurpose,
         dest: Id,

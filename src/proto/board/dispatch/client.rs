@@ -1,10 +1,10 @@
 //! Dispatches each client call to the part that handles it.
 
-use super::Board;
-use super::bucket::{Form, check_mutation};
-use super::context::CallPurpose;
 use super::own::{reads_history_record, uses_own_keys};
-use super::rotation::Absence;
+use crate::board::Board;
+use crate::board::bucket::{Form, check_mutation};
+use crate::board::context::CallPurpose;
+use crate::board::rotation::Absence;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::strong::etcd::EtcdCall;
@@ -21,7 +21,7 @@ impl Board {
     }
 
     /// Starts a call, and answers it if it is complete at once.
-    pub(super) fn run_call(&mut self, id: CallId, call: Call) {
+    pub(in crate::board) fn run_call(&mut self, id: CallId, call: Call) {
         let allowed = self.check_activity(&call);
         match allowed.and_then(|()| self.dispatch(id, call)) {
             Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
@@ -186,7 +186,7 @@ impl Board {
         }
     }
 
-    pub(super) fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
+    pub(in crate::board) fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
         let removed = self.member.remove_board(&mut self.cx, id);
         let was_awaited = self.files.stop_awaiting(&mut self.cx, id);
         let reply = match removed {
@@ -201,7 +201,7 @@ impl Board {
     }
 
     /// Handles a put, get or remove of an ordinary (not strong) key.
-    pub(super) fn call_ordinary(
+    pub(in crate::board) fn call_ordinary(
         &mut self,
         id: CallId,
         call: Call,

@@ -1,7 +1,7 @@
 //! Dispatches each expired timer to the part of the board that set it.
 
-use super::Board;
-use super::context::{BOOTSTRAP_PERIOD, Phase, Timer};
+use crate::board::Board;
+use crate::board::context::{BOOTSTRAP_PERIOD, Phase, Timer};
 use roundel_base::time::Now;
 
 impl Board {
