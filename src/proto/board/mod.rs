@@ -51,6 +51,7 @@
 
 mod bucket;
 mod call;
+mod chord;
 mod context;
 mod dispatch;
 mod file;
@@ -74,17 +75,13 @@ mod outbox;
 mod outsider;
 mod overview;
 mod owner;
-mod pointers;
 mod privacy;
 mod reset;
 mod rotation;
-mod routing;
 mod separation;
 mod tag;
 mod uplink;
 mod waiting;
-mod walk;
-mod weight;
 
 #[cfg(test)]
 mod tests;
@@ -142,7 +139,7 @@ pub struct Board {
     key_store: key::KeyStore,
     identity: identity::Identity,
     waiting: waiting::Waiting,
-    weights: weight::Weights,
+    weights: member::weight::Weights,
     outsiders: outsider::OutsiderState,
     exclusions: exclusion::Exclusions,
     reset: reset::Reset,
@@ -166,7 +163,7 @@ pub struct Board {
     /// The changed program, until the driver polls it.
     changed_program: Option<Arc<Program>>,
     scheduler: schedule::Scheduling,
-    routing: routing::Routing,
+    routing: chord::routing::Routing,
     finger_next: u32,
     /// See [`Board::with_file_search`].
     awaits_file_search: bool,
@@ -194,7 +191,7 @@ impl Board {
             key_store: key::KeyStore::default(),
             identity: identity::Identity::default(),
             waiting: waiting::Waiting::default(),
-            weights: weight::Weights::default(),
+            weights: member::weight::Weights::default(),
             outsiders: outsider::OutsiderState::default(),
             exclusions: exclusion::Exclusions::default(),
             reset: reset::Reset::default(),
@@ -216,7 +213,7 @@ impl Board {
             program: program::ProgramReplica::default(),
             changed_program: None,
             scheduler: schedule::Scheduling::new(me, now.time),
-            routing: routing::Routing::new(me),
+            routing: chord::routing::Routing::new(me),
             uplink: Default::default(),
             finger_next: 0,
             awaits_file_search: false,

@@ -30,6 +30,7 @@ mod partition;
 mod quarantine;
 mod removal;
 mod rollback;
+pub(super) mod weight;
 
 pub(super) use rollback::is_corruption;
 

@@ -15,9 +15,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::CallPurpose;
 use super::walk::Walk;
-use super::{Board, Phase, Timer};
+use crate::board::CallPurpose;
+use crate::board::{Board, Phase, Timer};
 use crate::ring::partial::{Event, Found, Partial};
 use roundel_base::call::{CallError, CallId, Finger, Reply, Target, Unavailability};
 use roundel_base::endpoint::SocketAddr;
@@ -51,8 +51,8 @@ enum LookupPurpose {
 
 /// A board's ring pointers, and the requests that wait for them.
 #[derive(Debug)]
-pub(super) struct Routing {
-    pub(super) ring: Partial,
+pub(in crate::board) struct Routing {
+    pub(in crate::board) ring: Partial,
     learnt: BTreeMap<Id, Contact>,
     lookups: BTreeMap<u64, LookupPurpose>,
     /// Pending stabilise calls, each with the successor list from before the round.
@@ -60,11 +60,11 @@ pub(super) struct Routing {
     /// The roster's members as last passed to the failure detector.
     watched: BTreeSet<Id>,
     /// Ring walks in progress, one for each scan.
-    pub(super) walks: BTreeMap<u64, Walk>,
+    pub(in crate::board) walks: BTreeMap<u64, Walk>,
 }
 
 impl Routing {
-    pub(super) fn new(me: Id) -> Self {
+    pub(in crate::board) fn new(me: Id) -> Self {
         Routing {
             ring: Partial::new(me, limit::SUCCESSORS_MAX),
             learnt: BTreeMap::new(),
@@ -76,18 +76,18 @@ impl Routing {
     }
 
     /// Returns the cached contact of a board outside the roster.
-    pub(super) fn contact(&self, id: &Id) -> Option<&Contact> {
+    pub(in crate::board) fn contact(&self, id: &Id) -> Option<&Contact> {
         self.learnt.get(id)
     }
 
     /// Returns the cached contact with this address.
-    pub(super) fn contact_at(&self, endpoint: &SocketAddr) -> Option<&Contact> {
+    pub(in crate::board) fn contact_at(&self, endpoint: &SocketAddr) -> Option<&Contact> {
         let mut learnt = self.learnt.values();
         learnt.find(|contact| contact.endpoint == *endpoint)
     }
 
     /// Caches a contact. A full table evicts a contact that no pointer needs.
-    pub(super) fn learn(&mut self, contact: Contact) {
+    pub(in crate::board) fn learn(&mut self, contact: Contact) {
         let rank = |contact: &Contact| (contact.boot, contact.renewal);
         let known = self.learnt.get(&contact.id);
         if known.is_some_and(|known| rank(known) > rank(&contact)) {
@@ -106,11 +106,11 @@ impl Routing {
         self.learnt.insert(contact.id, contact);
     }
 
-    pub(super) fn note_alive(&mut self, id: Id) {
+    pub(in crate::board) fn note_alive(&mut self, id: Id) {
         self.ring.handle_hint(id);
     }
 
-    pub(super) fn leave(&mut self, orderly: bool) {
+    pub(in crate::board) fn leave(&mut self, orderly: bool) {
         match orderly && self.ring.is_member() {
             true => self.ring.leave_orderly(),
             false => self.ring.leave_immediately(),
@@ -119,7 +119,7 @@ impl Routing {
 }
 
 impl Board {
-    pub(super) fn found_ring(&mut self) {
+    pub(in crate::board) fn found_ring(&mut self) {
         if self.cx.is_partial() {
             self.routing.ring.found();
             self.cx.rearm(self.cx.now.time, Timer::RingTick);
@@ -127,7 +127,7 @@ impl Board {
     }
 
     /// Restores the pointers after a restart from this board's neighbours in the roster.
-    pub(super) fn resume_ring(&mut self) {
+    pub(in crate::board) fn resume_ring(&mut self) {
         if !self.cx.is_partial() {
             return;
         }
@@ -145,7 +145,7 @@ impl Board {
     }
 
     /// Enters the pointer ring after admission by `sponsor`, this board's predecessor.
-    pub(super) fn join_ring_at(&mut self, sponsor: Id, anew: bool) {
+    pub(in crate::board) fn join_ring_at(&mut self, sponsor: Id, anew: bool) {
         let mode = self.cx.roster.as_ref().map(|roster| roster.cluster().mode);
         if let Some(mode) = mode.filter(|mode| *mode != self.cx.settings.ring_mode) {
             self.cx
@@ -161,7 +161,7 @@ impl Board {
     }
 
     /// Retries entering the pointer ring after a failed join, or after all successors have failed.
-    pub(super) fn enter_ring(&mut self) {
+    pub(in crate::board) fn enter_ring(&mut self) {
         let ring = &self.routing.ring;
         let is_in = ring.is_member() && !ring.successors().is_empty();
         if self.cx.phase != Phase::Joined || !self.cx.is_partial() || is_in {
@@ -181,7 +181,7 @@ impl Board {
         }
     }
 
-    pub(super) fn tick_ring(&mut self) {
+    pub(in crate::board) fn tick_ring(&mut self) {
         if self.cx.phase != Phase::Joined || !self.cx.is_partial() {
             return;
         }
@@ -208,7 +208,7 @@ impl Board {
     }
 
     /// Handles another board's pointer request.
-    pub(super) fn handle_pointer_request(
+    pub(in crate::board) fn handle_pointer_request(
         &mut self,
         from: &Id,
         cluster: ClusterId,
@@ -228,13 +228,16 @@ impl Board {
     }
 
     /// Handles the reply to a pointer request, or its timeout.
-    pub(super) fn on_pointer_reply(&mut self, query: QueryId, reply: Option<RingReply>) {
+    pub(in crate::board) fn on_pointer_reply(&mut self, query: QueryId, reply: Option<RingReply>) {
         let reply = self.learn_contacts(reply);
         self.routing.ring.handle_reply(query, reply);
     }
 
     /// Caches the contacts in a reply, and returns the pointer reply itself.
-    pub(super) fn learn_contacts(&mut self, reply: Option<RingReply>) -> Option<pointer::Reply> {
+    pub(in crate::board) fn learn_contacts(
+        &mut self,
+        reply: Option<RingReply>,
+    ) -> Option<pointer::Reply> {
         match reply {
             Some(RingReply::Told { reply, contacts }) => {
                 // Only contacts of boards that the reply names are accepted, which bounds their
@@ -253,7 +256,7 @@ impl Board {
     }
 
     /// Sends the machine's requests and handles its events. Runs after every input.
-    pub(super) fn settle_ring(&mut self) {
+    pub(in crate::board) fn settle_ring(&mut self) {
         loop {
             self.send_pointer_requests();
             self.cx.in_pointer_ring = self.routing.ring.is_member();
@@ -274,14 +277,19 @@ impl Board {
         }
     }
 
-    pub(super) fn send_pointer_requests(&mut self) {
+    pub(in crate::board) fn send_pointer_requests(&mut self) {
         while let Some((query, to, request)) = self.routing.ring.poll_ask() {
             self.send_pointer_request(&to, request, CallPurpose::Pointers(query));
         }
     }
 
     /// Sends a pointer request to another board.
-    pub(super) fn send_pointer_request(&mut self, to: &Id, request: Request, purpose: CallPurpose) {
+    pub(in crate::board) fn send_pointer_request(
+        &mut self,
+        to: &Id,
+        request: Request,
+        purpose: CallPurpose,
+    ) {
         if let Some(roster) = &self.cx.roster {
             let cluster = roster.cluster().id;
             self.ring_call(to, RingCall::Ask { cluster, request }, purpose);
@@ -290,7 +298,7 @@ impl Board {
 
     /// In mode `partial`, returns a board that precedes `joiner` more closely than this one. Only
     /// the immediate predecessor may admit a joiner.
-    pub(super) fn nearer_to(&self, joiner: &Id) -> Option<Contact> {
+    pub(in crate::board) fn nearer_to(&self, joiner: &Id) -> Option<Contact> {
         if !self.cx.is_partial() {
             return None;
         }
@@ -312,7 +320,7 @@ impl Board {
     }
 
     /// Restricts the failure detector to the neighbourhood after a roster change.
-    pub(super) fn watch_neighbourhood(&mut self) {
+    pub(in crate::board) fn watch_neighbourhood(&mut self) {
         if !self.cx.is_partial() {
             return;
         }
@@ -331,7 +339,7 @@ impl Board {
     }
 
     /// Returns this board's predecessor and successors. A board that is alone is its own neighbour.
-    pub(super) fn own_pointers(&mut self) -> (Id, Vec<Id>) {
+    pub(in crate::board) fn own_pointers(&mut self) -> (Id, Vec<Id>) {
         if !self.cx.is_partial() {
             let pointers = self.cx.pointers();
             let successors = pointers.successors(limit::SUCCESSORS_MAX);
@@ -346,7 +354,7 @@ impl Board {
     }
 
     /// Starts a lookup of the successor or predecessor of an id or key.
-    pub(super) fn look_up(
+    pub(in crate::board) fn look_up(
         &mut self,
         call: CallId,
         target: Target,
@@ -378,7 +386,7 @@ impl Board {
 
     /// Starts a lookup of an operation's coordinator. Returns false if lookups are not possible
     /// yet.
-    pub(super) fn look_up_coordinator(&mut self, operation: u64, key: &Key) -> bool {
+    pub(in crate::board) fn look_up_coordinator(&mut self, operation: u64, key: &Key) -> bool {
         let purpose = LookupPurpose::Operation(operation);
         self.start_lookup(key.point(), purpose).is_ok()
     }
@@ -446,7 +454,10 @@ impl Board {
     }
 
     /// Runs one stabilisation round, and answers the call when it ends.
-    pub(super) fn stabilize_partial(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
+    pub(in crate::board) fn stabilize_partial(
+        &mut self,
+        call: CallId,
+    ) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
         let before = self.own_pointers().1;
         self.routing.rounds.push((call, before));
@@ -466,7 +477,10 @@ impl Board {
     }
 
     /// Refreshes the next row of the finger table by a lookup.
-    pub(super) fn fix_finger_partial(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
+    pub(in crate::board) fn fix_finger_partial(
+        &mut self,
+        call: CallId,
+    ) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
         let index = self.finger_next % Id::BITS;
         self.finger_next = (index + 1) % Id::BITS;

@@ -2,9 +2,9 @@
 //! asks the last known board for its successors until it has gone round the ring. A ring with more
 //! boards than mode `full` allows is too large to scan.
 
-use super::bucket::Form;
-use super::outbox::Outbox;
-use super::{Board, CallPurpose};
+use crate::board::bucket::Form;
+use crate::board::outbox::Outbox;
+use crate::board::{Board, CallPurpose};
 use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -15,7 +15,7 @@ use roundel_wire::peer::RingReply;
 
 /// A walk round the ring that precedes a scan.
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(in crate::board) struct Walk {
     call: CallId,
     page: PageRequest,
     /// The boards found so far, in ring order from this board.
@@ -24,7 +24,7 @@ pub(super) struct Walk {
 }
 
 impl Board {
-    pub(super) fn scan(
+    pub(in crate::board) fn scan(
         &mut self,
         call: CallId,
         page: PageRequest,
@@ -116,7 +116,7 @@ impl Board {
     }
 
     /// Handles the reply to a step of the walk, or its timeout.
-    pub(super) fn on_walk_reply(&mut self, from: Id, id: u64, reply: Option<RingReply>) {
+    pub(in crate::board) fn on_walk_reply(&mut self, from: Id, id: u64, reply: Option<RingReply>) {
         let reply = self.learn_contacts(reply);
         let me = self.cx.me;
         let Some(walk) = self.routing.walks.get_mut(&id) else {

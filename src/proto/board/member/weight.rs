@@ -12,8 +12,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::context::{LoadPurpose, Notice, Phase, RecordWalk};
-use super::{Board, LinkId};
+use crate::board::context::{LoadPurpose, Notice, Phase, RecordWalk};
+use crate::board::{Board, LinkId};
 use roundel_base::id::Id;
 use roundel_base::item::Item;
 use roundel_base::limit;
@@ -34,7 +34,7 @@ const ADOPTION_TIME: Duration = Duration::from_secs(60);
 
 /// The weight of this board's ring, and what waits for it.
 #[derive(Debug, Default)]
-pub(super) struct Weights {
+pub(in crate::board) struct Weights {
     /// The bytes and pages so far, while the store is being added up.
     walk: Option<(u64, u32, RecordWalk)>,
     /// The bytes of the store, and when the walk ended.
@@ -101,7 +101,7 @@ impl Board {
         Some(ring + replicated as u64)
     }
 
-    pub(super) fn on_weight_loaded(&mut self, result: Result<Loaded, StoreError>) {
+    pub(in crate::board) fn on_weight_loaded(&mut self, result: Result<Loaded, StoreError>) {
         let Some((mut bytes, pages, mut walk)) = self.weights.walk.take() else {
             return;
         };
@@ -156,7 +156,12 @@ impl Board {
 /// Boards that share a key.
 impl Board {
     /// Compares this ring with that of a peer. Without the peer's weight, it asks for that.
-    pub(super) fn compare_weights(&mut self, peer: Id, other: ClusterId, theirs: Option<Weight>) {
+    pub(in crate::board) fn compare_weights(
+        &mut self,
+        peer: Id,
+        other: ClusterId,
+        theirs: Option<Weight>,
+    ) {
         let Some(ring) = self.cx.ring_id().filter(|it| *it != other) else {
             return;
         };
@@ -207,7 +212,7 @@ impl Board {
 /// Boards that pair.
 impl Board {
     /// Returns the weight to send with this board's key, or `None` if the key has to wait.
-    pub(super) fn weight_for_offer(&mut self, link: LinkId) -> Option<u64> {
+    pub(in crate::board) fn weight_for_offer(&mut self, link: LinkId) -> Option<u64> {
         let links = &self.links.links;
         self.weights.offers.retain(|id, _| links.contains_key(id));
         self.weights.offers.entry(link).or_default();
@@ -224,12 +229,17 @@ impl Board {
     }
 
     /// Returns the weight that this board has sent on a link.
-    pub(super) fn sent_weight(&self, link: LinkId) -> Option<u64> {
+    pub(in crate::board) fn sent_weight(&self, link: LinkId) -> Option<u64> {
         self.weights.offers.get(&link)?.sent
     }
 
     /// Keeps a peer's key until this board has sent its own. Returns whether it has to wait.
-    pub(super) fn defer_offer(&mut self, link: LinkId, number: u64, sealed: &[u8]) -> bool {
+    pub(in crate::board) fn defer_offer(
+        &mut self,
+        link: LinkId,
+        number: u64,
+        sealed: &[u8],
+    ) -> bool {
         let pairing = self.weights.offers.get_mut(&link);
         let Some(pairing) = pairing.filter(|it| it.sent.is_none()) else {
             return false;
@@ -239,13 +249,13 @@ impl Board {
     }
 
     /// Records the weight that came with the key which this board has just adopted.
-    pub(super) fn adopt_weight(&mut self, weight: u64) {
+    pub(in crate::board) fn adopt_weight(&mut self, weight: u64) {
         let kid = self.keys.keyring().current.kid();
         self.weights.adopted = Some((kid, weight, self.cx.now.time));
     }
 
     /// Returns the weight that came with the current key, to pass on to the other members.
-    pub(super) fn adopted_weight(&self) -> Option<u64> {
+    pub(in crate::board) fn adopted_weight(&self) -> Option<u64> {
         let kid = self.keys.keyring().current.kid();
         self.weights.adopted.filter(|it| it.0 == kid).map(|it| it.1)
     }

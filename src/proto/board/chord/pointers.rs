@@ -8,7 +8,7 @@
 //! The two lookups differ because routing needs boards that respond, whereas the replicas of a key
 //! must not move when a board goes offline.
 
-use super::Board;
+use crate::board::Board;
 use crate::ring::structure::Row;
 use roundel_base::call::{CallError, Finger, NodeRef, Rejection, Reply, Target, Unavailability};
 use roundel_base::endpoint::SocketAddr;
@@ -18,7 +18,7 @@ use roundel_base::limit;
 impl Board {
     /// Describes the target of a pointer. A board that the detector does not watch is assumed to be
     /// online.
-    pub(super) fn pointer_ref(&self, id: &Id) -> NodeRef {
+    pub(in crate::board) fn pointer_ref(&self, id: &Id) -> NodeRef {
         let node = self.cx.node_ref(id);
         match (self.cx.is_member(id), self.routing.contact(id)) {
             (false, Some(contact)) if *id != self.cx.me => NodeRef {
@@ -32,7 +32,7 @@ impl Board {
     }
 
     /// Builds the reply to a successful join call.
-    pub(super) fn joined_reply(&mut self) -> Reply {
+    pub(in crate::board) fn joined_reply(&mut self) -> Reply {
         let (mut predecessor, mut successors) = self.own_pointers();
         if !self.cx.is_in_pointer_ring() {
             // The pointers are set up shortly. Until then the roster yields the same boards.
@@ -47,7 +47,7 @@ impl Board {
         }
     }
 
-    pub(super) fn find(
+    pub(in crate::board) fn find(
         &mut self,
         target: Option<Target>,
         successor: bool,
@@ -120,7 +120,7 @@ impl Board {
         }
     }
 
-    pub(super) fn fingers(&mut self) -> Result<Reply, CallError> {
+    pub(in crate::board) fn fingers(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         let (predecessor, successors) = self.own_pointers();
         let rows = self.finger_rows();
@@ -132,7 +132,7 @@ impl Board {
     }
 
     /// In mode `full`, stabilising recomputes the pointers and compares rosters with the successor.
-    pub(super) fn stabilize(&mut self) -> Result<Reply, CallError> {
+    pub(in crate::board) fn stabilize(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         let before = self.cx.pointers();
         self.cx.pointers = None;
@@ -147,7 +147,7 @@ impl Board {
         })
     }
 
-    pub(super) fn init_fingers(&mut self) -> Result<Reply, CallError> {
+    pub(in crate::board) fn init_fingers(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         self.cx.pointers = None;
         self.finger_next = 0;
@@ -159,7 +159,7 @@ impl Board {
         })
     }
 
-    pub(super) fn fix_fingers(&mut self) -> Result<Reply, CallError> {
+    pub(in crate::board) fn fix_fingers(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         let rows = self.finger_rows();
         if rows.is_empty() {
@@ -170,7 +170,7 @@ impl Board {
         Ok(Reply::FingerFixed(self.finger(&row)))
     }
 
-    pub(super) fn handle_notify(&mut self, node: SocketAddr) -> Result<Reply, CallError> {
+    pub(in crate::board) fn handle_notify(&mut self, node: SocketAddr) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         let contacts = self
             .cx
