@@ -60,28 +60,15 @@ mod link;
 mod member;
 mod pair;
 mod program;
-mod release;
 mod repair;
 mod schedule;
 mod strong;
+mod trust;
 
-mod code;
-mod exclusion;
-mod fingerprint;
-mod hello;
-mod identity;
-mod key;
 mod outbox;
-mod outsider;
 mod overview;
-mod owner;
-mod privacy;
-mod reset;
-mod rotation;
-mod separation;
 mod tag;
 mod uplink;
-mod waiting;
 
 #[cfg(test)]
 mod tests;
@@ -136,19 +123,19 @@ pub struct Board {
     keys: Keys,
     /// The newest credential of the owner that this board knows.
     owner: Option<Credential>,
-    key_store: key::KeyStore,
-    identity: identity::Identity,
-    waiting: waiting::Waiting,
+    key_store: trust::key::KeyStore,
+    identity: trust::identity::Identity,
+    waiting: trust::waiting::Waiting,
     weights: member::weight::Weights,
-    outsiders: outsider::OutsiderState,
-    exclusions: exclusion::Exclusions,
-    reset: reset::Reset,
-    separation: separation::Separation,
-    privacy: privacy::PrivacySync,
-    rotation: Option<rotation::Rotation>,
-    join_code: code::CodeJoin,
+    outsiders: trust::outsider::OutsiderState,
+    exclusions: trust::exclusion::Exclusions,
+    reset: trust::reset::Reset,
+    separation: trust::separation::Separation,
+    privacy: trust::privacy::PrivacySync,
+    rotation: Option<trust::rotation::Rotation>,
+    join_code: trust::code::CodeJoin,
     fingerprint: Fingerprint,
-    fingerprint_basis: Option<fingerprint::Basis>,
+    fingerprint_basis: Option<trust::fingerprint::Basis>,
     datagrams: Datagrams,
     calls: call::Calls,
     member: member::Member,
@@ -186,18 +173,18 @@ impl Board {
             cx: Context::new(settings, me, now, rng, detector_seed),
             signer,
             owner: None,
-            privacy: privacy::PrivacySync::new(keys.privacy()),
+            privacy: trust::privacy::PrivacySync::new(keys.privacy()),
             keys,
-            key_store: key::KeyStore::default(),
-            identity: identity::Identity::default(),
-            waiting: waiting::Waiting::default(),
+            key_store: trust::key::KeyStore::default(),
+            identity: trust::identity::Identity::default(),
+            waiting: trust::waiting::Waiting::default(),
             weights: member::weight::Weights::default(),
-            outsiders: outsider::OutsiderState::default(),
-            exclusions: exclusion::Exclusions::default(),
-            reset: reset::Reset::default(),
-            separation: separation::Separation::default(),
+            outsiders: trust::outsider::OutsiderState::default(),
+            exclusions: trust::exclusion::Exclusions::default(),
+            reset: trust::reset::Reset::default(),
+            separation: trust::separation::Separation::default(),
             rotation: None,
-            join_code: code::CodeJoin::default(),
+            join_code: trust::code::CodeJoin::default(),
             fingerprint: Fingerprint::new(me, roundel_base::rng::seeded(detector_seed, 2)),
             fingerprint_basis: None,
             datagrams: Datagrams::new(party),

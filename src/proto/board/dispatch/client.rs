@@ -4,7 +4,7 @@ use super::own::{reads_history_record, uses_own_keys};
 use crate::board::Board;
 use crate::board::bucket::{Form, check_mutation};
 use crate::board::context::CallPurpose;
-use crate::board::rotation::Absence;
+use crate::board::trust::rotation::Absence;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::strong::etcd::EtcdCall;

@@ -3,8 +3,8 @@
 //! Their hellos are not authenticated, so they cause a report, and only delay the automatic removal
 //! of a member.
 
-use super::Board;
-use super::context::Context;
+use crate::board::Board;
+use crate::board::context::Context;
 use crate::migrate::hello::predates_last_release;
 use crate::session::version::is_later;
 use roundel_base::endpoint::Name;
@@ -19,7 +19,7 @@ const BOARDS_MAX: usize = 16;
 impl Context {
     /// Returns whether a member still runs, but is refused. The roster must confirm what its hello
     /// says, because this stops its removal and rolls an update back.
-    pub(super) fn runs_too_old(&self, id: &Id) -> bool {
+    pub(in crate::board) fn runs_too_old(&self, id: &Id) -> bool {
         let is_running = |at| self.is_online(id) || self.is_recent(at);
         (self.too_old.iter()).any(|it| it.0 == *id && is_running(it.2))
             && self.is_member(id)
@@ -30,7 +30,7 @@ impl Context {
 impl Board {
     /// Records a board whose release does not fit, unless both keep apart anyway. One with a later
     /// release reports this board instead.
-    pub(super) fn note_refused_release(&mut self, hello: &Hello) {
+    pub(in crate::board) fn note_refused_release(&mut self, hello: &Hello) {
         let (id, name) = (hello.contact.id, hello.contact.name.clone());
         let is_apart = self.other_ring_of(hello).is_some() && !self.asks_to_join();
         if is_later(hello) || self.keys.is_revoked(&id) || is_apart {
@@ -45,7 +45,7 @@ impl Board {
     }
 
     /// Reports the refused boards that are still running.
-    pub(super) fn release_problem(&self) -> Option<Problem> {
+    pub(in crate::board) fn release_problem(&self) -> Option<Problem> {
         let cx = &self.cx;
         let is_running = |(id, _, at): &&(Id, Name, Time)| {
             cx.runs_too_old(id) || cx.is_recent(*at) && !cx.is_linked(id)

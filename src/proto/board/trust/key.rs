@@ -11,10 +11,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::link::session::LinkSession;
-use super::link::{Link, State};
-use super::outbox::{LinkCommand, LinkId, Route, Transmit};
-use super::{Board, Phase, Timer};
+use crate::board::link::session::LinkSession;
+use crate::board::link::{Link, State};
+use crate::board::outbox::{LinkCommand, LinkId, Route, Transmit};
+use crate::board::{Board, Phase, Timer};
 use crate::keyring::{Admission, Keys, Offer, OfferResult, OfferSender, StoredKeyring, hint_mac};
 use crate::session::SessionError;
 use crate::session::datagram::{Datagrams, Party};
@@ -35,7 +35,7 @@ const UNTAGGED: [u8; 2] = [0x10, 0x11];
 
 /// Pending writes of the keyring file, and the actions that wait for them.
 #[derive(Debug, Default)]
-pub(super) struct KeyStore {
+pub(in crate::board) struct KeyStore {
     /// Boards to reconnect to after the write.
     reconnects: VecDeque<(SocketAddr, Id)>,
     /// Keys to acknowledge to their senders after the write.
@@ -60,12 +60,12 @@ struct KeysBefore {
 }
 
 impl KeyStore {
-    pub(super) fn is_idle(&self) -> bool {
+    pub(in crate::board) fn is_idle(&self) -> bool {
         self.in_flight == 0
     }
 
     /// Returns the error of the last write. While there is one, the keyring exists only in memory.
-    pub(super) fn problem(&self) -> Option<&str> {
+    pub(in crate::board) fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }
 }
@@ -109,7 +109,7 @@ impl Board {
     }
 
     /// Retries a failed write of the keyring file.
-    pub(super) fn retry_keyring_write(&mut self) {
+    pub(in crate::board) fn retry_keyring_write(&mut self) {
         if self.key_store.problem.is_some() {
             self.keys.retry_persist();
         }
@@ -117,7 +117,7 @@ impl Board {
 
     /// Answers a call with the key state after the keyring is persisted, so that a power cut cannot
     /// undo a change that the owner saw confirmed.
-    pub(super) fn answer_when_stored(&mut self, call: CallId) {
+    pub(in crate::board) fn answer_when_stored(&mut self, call: CallId) {
         if self.key_store.problem.is_some() {
             self.keys.retry_persist();
         }
@@ -136,12 +136,12 @@ impl Board {
     }
 
     /// Returns whether no write of the keyring file is due or in progress.
-    pub(super) fn is_keyring_settled(&self) -> bool {
+    pub(in crate::board) fn is_keyring_settled(&self) -> bool {
         self.key_store.is_idle() && !self.keys.needs_persist()
     }
 
     /// Returns the reply to a call that changed the keyring, after the write has completed.
-    pub(super) fn stored_key_state(&self) -> Result<Reply, CallError> {
+    pub(in crate::board) fn stored_key_state(&self) -> Result<Reply, CallError> {
         match self.key_store.problem() {
             None => Ok(self.key_state()),
             Some(problem) => Err(Unavailability::KeyringNotStored(problem.to_string()).into()),
@@ -189,7 +189,7 @@ impl Board {
 
     /// Returns whether a hint is not worth a link: its sender proves none of this board's keys, is
     /// not in the roster, and would not be admitted.
-    pub(super) fn should_ignore_hint(&mut self, hint: &Hint) -> bool {
+    pub(in crate::board) fn should_ignore_hint(&mut self, hint: &Hint) -> bool {
         let closed = matches!(
             self.pairing_state(),
             PairingState::Shut | PairingState::Closed
@@ -207,7 +207,7 @@ impl Board {
     }
 
     /// Verifies and decodes a member's datagram. The source address is not checked.
-    pub(super) fn open_datagram(&mut self, bytes: &[u8]) -> Option<(Id, Message)> {
+    pub(in crate::board) fn open_datagram(&mut self, bytes: &[u8]) -> Option<(Id, Message)> {
         let frame = Frame::from_datagram(bytes).ok()?;
         let from = Datagrams::sender(&frame).filter(|id| self.cx.is_member(id))?;
         let party = self.party(&from).filter(|_| !self.is_out())?;
@@ -272,7 +272,11 @@ impl Board {
 
     /// Closes the links of excluded boards, except `key_link`. With `is_void`, also those of the
     /// boards that were accepted here.
-    pub(super) fn drop_excluded_links(&mut self, key_link: Option<LinkId>, is_void: bool) {
+    pub(in crate::board) fn drop_excluded_links(
+        &mut self,
+        key_link: Option<LinkId>,
+        is_void: bool,
+    ) {
         let was_accepted = |it: &LinkSession| is_void && it.admission == Admission::Accepted;
         let excluded = self.links.links.iter().filter(|(id, link)| {
             Some(**id) != key_link
@@ -285,7 +289,7 @@ impl Board {
 
     /// Sends the current key to a peer that lacks it or the owner's confirmation of it. Members
     /// also receive the list of revoked boards.
-    pub(super) fn send_key(&mut self, id: LinkId, unconfirmed: bool) {
+    pub(in crate::board) fn send_key(&mut self, id: LinkId, unconfirmed: bool) {
         self.upgrade_link(id);
         if self
             .links
@@ -354,7 +358,7 @@ impl Board {
     }
 
     /// Handles a sealed key from another board.
-    pub(super) fn handle_rekey(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
+    pub(in crate::board) fn handle_rekey(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
         if self.defer_offer(id, number, sealed) {
             return;
         }
@@ -543,7 +547,7 @@ impl Board {
 
     /// Sends the current key on every link, or reconnects under it if the link was only for
     /// pairing.
-    pub(super) fn broadcast_key(&mut self) {
+    pub(in crate::board) fn broadcast_key(&mut self) {
         let links = self.links.links.iter();
         let links: Vec<LinkId> = links.map(|(id, _)| *id).collect();
         for id in links {
@@ -553,7 +557,7 @@ impl Board {
         }
     }
 
-    pub(super) fn drop_stale_links(&mut self) {
+    pub(in crate::board) fn drop_stale_links(&mut self) {
         let keyring = self.keys.keyring();
         let stale = |session: &LinkSession| {
             let kid = session.keys.as_ref().map(LinkKeys::kid);

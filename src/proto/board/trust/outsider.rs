@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use super::{Board, Phase};
+use crate::board::{Board, Phase};
 use crate::session::Format;
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::hint::Hint;
@@ -47,7 +47,7 @@ struct Sighting {
 
 /// The state about boards outside the ring.
 #[derive(Debug, Default)]
-pub(super) struct OutsiderState {
+pub(in crate::board) struct OutsiderState {
     /// The time of each board's first hint, or of its last probe.
     probes: Vec<(Id, Time)>,
     sightings: Vec<Sighting>,
@@ -64,7 +64,7 @@ fn has_several_boards(hello: &Hello) -> bool {
 
 impl Board {
     /// Exchanges hellos with a board whose hints keep showing another cluster key.
-    pub(super) fn probe_outsider(&mut self, hint: &Hint) {
+    pub(in crate::board) fn probe_outsider(&mut self, hint: &Hint) {
         let (now, id) = (self.cx.now.time, hint.node);
         // A waiting board connects by itself, and so does one of an open ring.
         let connects = hint.mac.is_none() || self.waiting_boards().any(|it| *it.0 == id);
@@ -85,7 +85,7 @@ impl Board {
     }
 
     /// Records or forgets the ring of a board that has sent a hello from `endpoint`.
-    pub(super) fn note_other_ring(&mut self, hello: &Hello, endpoint: SocketAddr) {
+    pub(in crate::board) fn note_other_ring(&mut self, hello: &Hello, endpoint: SocketAddr) {
         let (board, ring) = (hello.contact.id, self.other_ring_of(hello));
         let mut sightings = std::mem::take(&mut self.outsiders.sightings);
         sightings.retain(|it| it.board != board && self.cx.is_recent(it.at));
@@ -112,7 +112,7 @@ impl Board {
 
     /// Returns the ring of a hello's sender, if it keeps apart from this one. Present and former
     /// members have reports of their own.
-    pub(super) fn other_ring_of(&self, hello: &Hello) -> Option<ClusterId> {
+    pub(in crate::board) fn other_ring_of(&self, hello: &Hello) -> Option<ClusterId> {
         let (id, ring) = (&hello.contact.id, hello.cluster.as_ref()?.id);
         let is_apart = hello.cluster_name == self.cx.settings.cluster_name
             && matches!(hello.door, PairingState::Closed | PairingState::Shut)
@@ -126,7 +126,7 @@ impl Board {
 
     /// Returns whether a board that this ring's confirmation left out has been confirmed elsewhere.
     /// It must give up that key before it returns, or its password might prevail.
-    pub(super) fn has_other_owner(&self, hello: &Hello) -> bool {
+    pub(in crate::board) fn has_other_owner(&self, hello: &Hello) -> bool {
         hello.door == PairingState::Shut && self.keys.was_left_out(&hello.contact.id)
     }
 
@@ -138,11 +138,11 @@ impl Board {
             .filter(move |it| is_apart && self.cx.is_recent(it.at) && !self.cx.is_member(&it.board))
     }
 
-    pub(super) fn other_ring_count(&self) -> usize {
+    pub(in crate::board) fn other_ring_count(&self) -> usize {
         self.other_rings().count()
     }
 
-    pub(super) fn list_other_rings(&self) -> Vec<OtherRing> {
+    pub(in crate::board) fn list_other_rings(&self) -> Vec<OtherRing> {
         let describe = |it: &Sighting| OtherRing {
             ring: it.ring,
             board: it.board,

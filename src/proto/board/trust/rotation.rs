@@ -21,7 +21,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Board, LinkId, Phase, Timer};
+use crate::board::{Board, LinkId, Phase, Timer};
 use crate::keyring::JoinRequest;
 use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
@@ -35,11 +35,11 @@ use roundel_security::key::{ClusterKey, Kid};
 const VERIFY_PERIOD: Duration = Duration::from_millis(500);
 const VERIFY_ATTEMPTS_MAX: u32 = 5;
 /// Time that online members have to acknowledge the next key.
-pub(super) const ROTATION_TIME_MAX: Duration = Duration::from_secs(4);
+pub(in crate::board) const ROTATION_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// A rotation in progress.
 #[derive(Debug)]
-pub(super) struct Rotation {
+pub(in crate::board) struct Rotation {
     /// The id of the next key.
     kid: Kid,
     /// Members that have not acknowledged the next key.
@@ -66,7 +66,7 @@ enum Purpose {
 
 /// The effect of an offline member on a confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Absence {
+pub(in crate::board) enum Absence {
     LeaveOut,
     Fail,
 }
@@ -74,7 +74,7 @@ pub(super) enum Absence {
 impl Rotation {
     /// Returns whether a board that holds the current key gets the next one. Anybody may pair while
     /// a confirmation runs.
-    pub(super) fn includes(&self, board: Option<Id>) -> bool {
+    pub(in crate::board) fn includes(&self, board: Option<Id>) -> bool {
         match &self.purpose {
             Purpose::Confirm { present, .. } => board.is_some_and(|id| present.contains(&id)),
             Purpose::Renew | Purpose::Revoke => true,
@@ -91,7 +91,7 @@ fn key_name(key: &ClusterKey) -> KeyName {
 
 impl Board {
     /// Builds the reply that describes the state of the keys.
-    pub(super) fn key_state(&self) -> Reply {
+    pub(in crate::board) fn key_state(&self) -> Reply {
         let keyring = self.keys.keyring();
         let view = |(id, asking): (&Id, &JoinRequest)| JoinRequestView {
             id: *id,
@@ -127,7 +127,7 @@ impl Board {
     }
 
     /// Admits a board that has requested to join, or will do so.
-    pub(super) fn accept(&mut self, id: Id) -> Result<Reply, CallError> {
+    pub(in crate::board) fn accept(&mut self, id: Id) -> Result<Reply, CallError> {
         if !self.keys.is_revoked(&id)
             && let Some(result) = self.accept_other_side(&id)
         {
@@ -156,7 +156,10 @@ impl Board {
     }
 
     /// Makes this board request admission to another ring, whose owner must accept it there.
-    pub(super) fn request_admission(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
+    pub(in crate::board) fn request_admission(
+        &mut self,
+        call: CallId,
+    ) -> Result<Option<Reply>, CallError> {
         if self.cx.member_ids().len() > 1 && !self.is_out() {
             return Err(Rejection::NotAlone.into());
         }
@@ -182,7 +185,7 @@ impl Board {
     }
 
     /// Confirms the ring on the owner's behalf, and rotates to a key that no outsider has seen.
-    pub(super) fn confirm(
+    pub(in crate::board) fn confirm(
         &mut self,
         call: CallId,
         seen: Option<Digits>,
@@ -233,7 +236,7 @@ impl Board {
 
     /// Starts a rotation that excludes `revoked`, if given. With `is_urgent`, the earlier keys
     /// end at once, as they do in a revocation.
-    pub(super) fn rotate(
+    pub(in crate::board) fn rotate(
         &mut self,
         call: CallId,
         revoked: Option<Id>,
@@ -301,7 +304,7 @@ impl Board {
     /// Expels all revoked boards. They may still be members, if they were revoked by another ring
     /// that has since merged with this one. None can return, so nothing waits for them any longer,
     /// even if they were removed earlier.
-    pub(super) fn expel_revoked(&mut self) {
+    pub(in crate::board) fn expel_revoked(&mut self) {
         let revoked: Vec<Id> = self.keys.revoked().copied().collect();
         for id in &revoked {
             self.expel_board(*id);
@@ -327,7 +330,7 @@ impl Board {
     /// If `by` comes from another ring, every member of this ring is unknown, and two of them would
     /// remove each other. They get time to prove the current key instead. Links under older keys
     /// close at once.
-    pub(super) fn verify_unknown_members(&mut self, by: Option<Id>) {
+    pub(in crate::board) fn verify_unknown_members(&mut self, by: Option<Id>) {
         // A board that has just arrived from another ring is still joining.
         let is_ours = by.is_some_and(|id| self.cx.standing_of(&id) == Some(Standing::Member));
         for id in self.unknown_members() {
@@ -344,7 +347,7 @@ impl Board {
     /// Reconnects to unknown members, and removes those that have not proved the current key by the
     /// last attempt. Until then two boards from another ring are unknown to each other, although
     /// both received the key from this ring.
-    pub(super) fn on_verify_timer(&mut self) {
+    pub(in crate::board) fn on_verify_timer(&mut self) {
         let unknown = self.unknown_members();
         if unknown.is_empty() {
             return;
@@ -365,7 +368,7 @@ impl Board {
 
     /// Handles a link under an imported key. Before this board meets another ring, it removes the
     /// boards that it had only paired with, or that ring would give them the key as its members.
-    pub(super) fn check_paired_members(&mut self, peer: &Id) {
+    pub(in crate::board) fn check_paired_members(&mut self, peer: &Id) {
         if self.keys.awaits_members() && self.cx.phase == Phase::Joined {
             if !self.cx.is_member(peer) {
                 self.unknown_members()
@@ -392,7 +395,7 @@ impl Board {
 
     /// Handles new members: expels those that are revoked, and sends the revocation list to the
     /// others.
-    pub(super) fn members_changed(&mut self) {
+    pub(in crate::board) fn members_changed(&mut self) {
         if self.keys.revoked().next().is_none() {
             return;
         }
@@ -418,7 +421,7 @@ impl Board {
     }
 
     /// Handles a member's acknowledgement that it has persisted a key.
-    pub(super) fn handle_key_ack(&mut self, from: Id, kid: [u8; 8]) {
+    pub(in crate::board) fn handle_key_ack(&mut self, from: Id, kid: [u8; 8]) {
         if let Some(rotation) = self.rotation.as_mut().filter(|it| it.kid.0 == kid) {
             rotation.waiting.remove(&from);
         }
@@ -436,7 +439,7 @@ impl Board {
     }
 
     /// Ends the rotation by making the next key current.
-    pub(super) fn finish_rotation(&mut self) {
+    pub(in crate::board) fn finish_rotation(&mut self) {
         let Some(rotation) = self.rotation.take() else {
             if self.keys.finish_interrupted(self.cx.now.time) {
                 self.keys_changed();
@@ -504,7 +507,7 @@ impl Board {
     /// If that is its own ring, which was confirmed without it, this board returns like any removed
     /// member. Its records are then that ring's, and not those of a newcomer. Otherwise, or if it
     /// has removed members of that ring, it gives up its roster.
-    pub(super) fn leave_paired_boards(&mut self, key_link: LinkId) {
+    pub(in crate::board) fn leave_paired_boards(&mut self, key_link: LinkId) {
         let is_same_ring = (self.links.session(key_link)).is_some_and(|it| it.is_same_ring);
         let mut entries = self.cx.roster.iter().flat_map(|it| it.state().entries);
         let has_removed = entries.any(|it| !it.standing.belongs() && !self.keys.is_unknown(&it.id));
@@ -528,13 +531,13 @@ impl Board {
 
     /// Handles a change of this board's keys. Linked boards are informed, and pairing links are
     /// reopened once the keyring is persisted.
-    pub(super) fn keys_changed(&mut self) {
+    pub(in crate::board) fn keys_changed(&mut self) {
         self.broadcast_key();
         self.keys_changed_quietly();
     }
 
     /// Like [`Board::keys_changed`], for changes that other boards learn from another source.
-    pub(super) fn keys_changed_quietly(&mut self) {
+    pub(in crate::board) fn keys_changed_quietly(&mut self) {
         self.expel_revoked();
         self.arm_keys();
     }
@@ -553,7 +556,7 @@ impl Board {
     }
 
     /// Expires the previous key when it is due, and closes the links that were made under it.
-    pub(super) fn on_keys_timer(&mut self) {
+    pub(in crate::board) fn on_keys_timer(&mut self) {
         if self.keys.handle_timeout(self.cx.now.time) {
             self.drop_stale_links();
         }

@@ -10,9 +10,9 @@
 //! This module persists nothing. It emits a received credential as [`Event::OwnerChanged`], and the
 //! component that stores it reports its contents with [`Board::handle_owner`].
 
-use super::link::State;
-use super::outbox::{LinkId, Route, Transmit};
-use super::{Board, Phase};
+use crate::board::link::State;
+use crate::board::outbox::{LinkId, Route, Transmit};
+use crate::board::{Board, Phase};
 use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
@@ -32,7 +32,7 @@ impl Board {
         self.settle();
     }
 
-    pub(super) fn discard_credential(&mut self) {
+    pub(in crate::board) fn discard_credential(&mut self) {
         self.owner = None;
         let events = &mut self.cx.out.events;
         events.retain(|event| !matches!(event, Event::OwnerChanged(_)));
@@ -40,7 +40,7 @@ impl Board {
 
     /// Discards the credential after this board has adopted another ring's key. `key_link` is the
     /// link that delivered that key.
-    pub(super) fn clear_credential(&mut self, key_link: LinkId) {
+    pub(in crate::board) fn clear_credential(&mut self, key_link: LinkId) {
         self.discard_credential();
         for link in self.links.links.values_mut() {
             if let Some(session) = &mut link.session {
@@ -57,13 +57,13 @@ impl Board {
 
     /// Returns the link to a board, if it may carry the owner's credential and the setting
     /// "private".
-    pub(super) fn trusted_link_to(&mut self, peer: &Id) -> Option<LinkId> {
+    pub(in crate::board) fn trusted_link_to(&mut self, peer: &Id) -> Option<LinkId> {
         let id = self.cx.link_to(peer)?;
         (!self.links.session(id)?.is_untrusted).then_some(id)
     }
 
     /// Sends the credential to a member during a gossip round.
-    pub(super) fn gossip_credential(&mut self, peer: &Id) {
+    pub(in crate::board) fn gossip_credential(&mut self, peer: &Id) {
         let has_settings = self.owner.is_some() || self.keys.privacy() != Privacy::default();
         match self.trusted_link_to(peer) {
             Some(id) => self.send_credential(id, peer),
@@ -73,7 +73,7 @@ impl Board {
     }
 
     /// Lets the credential of a ring that this board has just joined take precedence over its own.
-    pub(super) fn yield_credential(&mut self) {
+    pub(in crate::board) fn yield_credential(&mut self) {
         if let Some(ours) = &mut self.owner
             && ours.version > 0
         {
@@ -111,7 +111,7 @@ impl Board {
     }
 
     /// Sends the credential to a member, unless it was already exchanged on this link.
-    pub(super) fn send_credential(&mut self, id: LinkId, peer: &Id) {
+    pub(in crate::board) fn send_credential(&mut self, id: LinkId, peer: &Id) {
         if self.cx.phase != Phase::Joined || !self.cx.is_member(peer) {
             return;
         }
@@ -139,7 +139,13 @@ impl Board {
     }
 
     /// Handles a sealed credential from another board.
-    pub(super) fn handle_credential(&mut self, id: LinkId, peer: Id, number: u64, sealed: &[u8]) {
+    pub(in crate::board) fn handle_credential(
+        &mut self,
+        id: LinkId,
+        peer: Id,
+        number: u64,
+        sealed: &[u8],
+    ) {
         let Some(session) = self.links.session(id) else {
             return;
         };

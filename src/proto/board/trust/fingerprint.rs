@@ -3,8 +3,8 @@
 //!
 //! The messages are datagrams between members. Offline members are skipped.
 
-use super::outbox::{Route, Transmit};
-use super::{Board, Phase};
+use crate::board::outbox::{Route, Transmit};
+use crate::board::{Board, Phase};
 use crate::fingerprint::{Group, Progress};
 use roundel_base::call::Event;
 use roundel_base::keys::Fingerprint;
@@ -14,14 +14,14 @@ use roundel_wire::peer::{Message, RosterDigest};
 
 /// The roster and key that a fingerprint covers, stored to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Basis {
+pub(in crate::board) struct Basis {
     roster: RosterDigest,
     kid: Kid,
 }
 
 impl Board {
     /// Passes changes of the ring to the machine, and sends its output.
-    pub(super) fn settle_fingerprint(&mut self) {
+    pub(in crate::board) fn settle_fingerprint(&mut self) {
         let basis = self.needs_fingerprint().then(|| Basis {
             // This digest includes diskless boards, which also receive the key.
             roster: self.cx.gossip_digest(),
@@ -59,7 +59,7 @@ impl Board {
     }
 
     /// Returns the state of the fingerprint for display.
-    pub(super) fn fingerprint_view(&self) -> Fingerprint {
+    pub(in crate::board) fn fingerprint_view(&self) -> Fingerprint {
         if self.keys.is_open() || self.keys.is_confirmed() || self.cx.phase != Phase::Joined {
             return Fingerprint::Unneeded;
         }

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::context::{Phase, StorePurpose, Timer};
-use super::link::State;
-use super::outbox::LinkId;
-use super::{Board, context::Rule};
+use crate::board::context::{Phase, StorePurpose, Timer};
+use crate::board::link::State;
+use crate::board::outbox::LinkId;
+use crate::board::{Board, context::Rule};
 use crate::keyring::Admission;
 use crate::roster::side;
 use crate::session::version::{FEATURE_REMOVALS, PROTOCOL};
@@ -60,14 +60,14 @@ struct Meeting {
 
 /// The boards of the other ring that this one has met.
 #[derive(Debug, Default)]
-pub(super) struct Separation {
+pub(in crate::board) struct Separation {
     meetings: BTreeMap<Id, Meeting>,
     was_outranked: bool,
     parted_at: Time,
 }
 
 /// Returns whether the boards with these hellos must exchange their sides.
-pub(super) fn needs_sides(mine: &Hello, theirs: &Hello) -> bool {
+pub(in crate::board) fn needs_sides(mine: &Hello, theirs: &Hello) -> bool {
     let lists = |number| [mine, theirs].map(|it| it.versions.contains(&number));
     let [ring, other] = [mine, theirs].map(|it| it.cluster.as_ref().map(|it| it.id));
     ring.is_some()
@@ -81,12 +81,12 @@ pub(super) fn needs_sides(mine: &Hello, theirs: &Hello) -> bool {
 
 /// Meetings.
 impl Board {
-    pub(super) fn open_separation(&mut self, metas: &BTreeMap<String, Bytes>) {
+    pub(in crate::board) fn open_separation(&mut self, metas: &BTreeMap<String, Bytes>) {
         self.separation.was_outranked = metas.contains_key(META_OUTRANKED);
     }
 
     /// Returns whether a board that was removed by hand may compare sides under a replaced key.
-    pub(super) fn may_compare(&self, hello: &Hello, key: Option<&ClusterKey>) -> bool {
+    pub(in crate::board) fn may_compare(&self, hello: &Hello, key: Option<&ClusterKey>) -> bool {
         key.is_some_and(|it| !self.keys.is_compromised(&it.kid()))
             && (hello.cluster.as_ref()).is_some_and(|it| self.cx.is_own_ring(&it.id))
             && hello.versions.contains(&PROTOCOL)
@@ -94,13 +94,13 @@ impl Board {
             && !self.keys.is_revoked(&hello.contact.id)
     }
 
-    pub(super) fn is_removed_by_hand(&self, id: &Id) -> bool {
+    pub(in crate::board) fn is_removed_by_hand(&self, id: &Id) -> bool {
         let entry = self.cx.roster_entry(id);
         entry.is_some_and(|it| it.standing == Standing::Forgotten && it.hand_removals() > 0)
     }
 
     /// Sends this board's side on a link whose handshake is complete, and waits for the peer's.
-    pub(super) fn send_side(&mut self, id: LinkId, hello: Hello) {
+    pub(in crate::board) fn send_side(&mut self, id: LinkId, hello: Hello) {
         let cx = &self.cx;
         // A board counts every member as online until its first probes have failed.
         let uptime_ms = cx.now.time.since(cx.started).as_millis() as u64;
@@ -127,7 +127,7 @@ impl Board {
     }
 
     /// Handles the first message on such a link.
-    pub(super) fn handle_side(&mut self, id: LinkId, message: Message) {
+    pub(in crate::board) fn handle_side(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.links.links.get(&id) else {
             return;
         };
@@ -204,7 +204,7 @@ impl Board {
     }
 
     /// Ends the separation from a board to which a link is up.
-    pub(super) fn end_separation_from(&mut self, peer: &Id) {
+    pub(in crate::board) fn end_separation_from(&mut self, peer: &Id) {
         if self.separation.meetings.remove(peer).is_some() {
             self.set_outranked(self.awaits_choice());
         }
@@ -226,13 +226,13 @@ impl Board {
     }
 
     /// Returns whether this board leaves the ring's address and all writes to the other ring.
-    pub(super) fn awaits_choice(&self) -> bool {
+    pub(in crate::board) fn awaits_choice(&self) -> bool {
         self.meetings().any(|it| it.1.is_outranked) && Rule::LowerRankWaits.is_enforced()
     }
 
     /// Returns whether this board has just parted from the side of a hello's sender. It must not
     /// join that side again, which has the same id as the ring that has accepted it.
-    pub(super) fn has_parted_from(&self, hello: &Hello) -> bool {
+    pub(in crate::board) fn has_parted_from(&self, hello: &Hello) -> bool {
         let (cx, id) = (&self.cx, &hello.contact.id);
         let own = cx.roster.as_ref().map(|it| it.cluster().id);
         let rings = own.zip(hello.cluster.as_ref().map(|it| it.id));
@@ -244,12 +244,12 @@ impl Board {
     }
 
     /// Lists the boards of the other ring, for the owner to accept.
-    pub(super) fn separated_boards(&self) -> impl Iterator<Item = JoinRequestView> {
+    pub(in crate::board) fn separated_boards(&self) -> impl Iterator<Item = JoinRequestView> {
         self.list_meetings(false)
     }
 
     /// Lists the refused boards of the other ring, unless this board waits to join that ring.
-    pub(super) fn refused_other_side(&self) -> impl Iterator<Item = JoinRequestView> {
+    pub(in crate::board) fn refused_other_side(&self) -> impl Iterator<Item = JoinRequestView> {
         self.list_meetings(true)
     }
 
@@ -268,7 +268,7 @@ impl Board {
 
     /// Closes the links that came up before this board was in its ring, if the peers may be in
     /// another. The `sponsor` has just sent the roster.
-    pub(super) fn drop_uncompared_links(&mut self, sponsor: Option<Id>) {
+    pub(in crate::board) fn drop_uncompared_links(&mut self, sponsor: Option<Id>) {
         let has_removals = self.cx.has_removals();
         let links = self.links.links.iter().filter(|(_, link)| {
             let session = link.session.as_ref();
@@ -283,7 +283,7 @@ impl Board {
 /// The owner's choice.
 impl Board {
     /// Stops asking about a board, unless this one waits for it.
-    pub(super) fn refuse_other_side(&mut self, id: &Id) {
+    pub(in crate::board) fn refuse_other_side(&mut self, id: &Id) {
         if let Some(meeting) = self.separation.meetings.get_mut(id) {
             meeting.is_refused = true;
         }
@@ -291,7 +291,10 @@ impl Board {
 
     /// Makes this ring the one that stays, and accepts the boards that were online with `id`.
     /// Returns `None` if that is no board of the other ring.
-    pub(super) fn accept_other_side(&mut self, id: &Id) -> Option<Result<Reply, CallError>> {
+    pub(in crate::board) fn accept_other_side(
+        &mut self,
+        id: &Id,
+    ) -> Option<Result<Reply, CallError>> {
         let (_, meeting) = self.meetings().find(|it| it.0 == id)?;
         let mut boards = meeting.boards.clone();
         boards
@@ -313,7 +316,7 @@ impl Board {
     }
 
     /// Returns the accepted boards of the other ring, if `link` is one on which sides are compared.
-    pub(super) fn chosen_boards(&self, link: LinkId) -> Vec<Id> {
+    pub(in crate::board) fn chosen_boards(&self, link: LinkId) -> Vec<Id> {
         let link = self.links.links.get(&link);
         let is_meeting = link.is_some_and(|it| matches!(it.state, State::Sides(..)));
         let boards = self.meetings().flat_map(|it| &it.1.boards).copied();
@@ -350,7 +353,7 @@ impl Board {
     }
 
     /// Makes this board a ring of its own, which yields to its present one, except to `side`.
-    pub(super) fn leave_side(&mut self, side: &[Id]) {
+    pub(in crate::board) fn leave_side(&mut self, side: &[Id]) {
         self.separation.parted_at = self.cx.now.time;
         self.files.forget_awaited(&mut self.cx);
         self.member.part(&mut self.cx, side);

@@ -22,10 +22,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Board;
-use super::context::{AsideReason, DataEvent, FormerStore, Notice, StorePurpose};
-use super::link::State;
-use super::outbox::LinkId;
+use crate::board::Board;
+use crate::board::context::{AsideReason, DataEvent, FormerStore, Notice, StorePurpose};
+use crate::board::link::State;
+use crate::board::outbox::LinkId;
 use crate::roster::Roster;
 use roundel_base::call::Event;
 use roundel_base::endpoint::{SocketAddr, with_port};
@@ -62,7 +62,7 @@ struct Record {
 
 /// The evidence by which this board keeps or yields its identity.
 #[derive(Debug, Default)]
-pub(super) struct Identity {
+pub(in crate::board) struct Identity {
     hardware: Option<Id>,
     record: Record,
 }
@@ -78,7 +78,10 @@ impl Board {
 
     /// Restores and updates the record. If the store belongs to an identity that this board has
     /// yielded, returns that, and removes the metas that went with it.
-    pub(super) fn open_identity(&mut self, metas: &mut BTreeMap<String, Bytes>) -> Option<Id> {
+    pub(in crate::board) fn open_identity(
+        &mut self,
+        metas: &mut BTreeMap<String, Bytes>,
+    ) -> Option<Id> {
         let stored = metas.get(META_IDENTITY);
         let stored: Record =
             (stored.and_then(|it| postcard::from_bytes(it).ok())).unwrap_or_default();
@@ -113,7 +116,7 @@ impl Board {
     }
 
     /// Begins to take over the store that this board had under its `former` identity.
-    pub(super) fn take_over_own_store(&mut self, former: Id) {
+    pub(in crate::board) fn take_over_own_store(&mut self, former: Id) {
         let confirmed = self.integrity.confirmed_until(&self.cx, former);
         // A peer that has confirmed later records may have been a clone too.
         let moved_at = self.identity.record.moved_at;
@@ -131,7 +134,7 @@ impl Board {
     }
 
     /// Returns the number that this board's hello compares with that of a clone.
-    pub(super) fn identity_rank(&self) -> u64 {
+    pub(in crate::board) fn identity_rank(&self) -> u64 {
         if self.member.membership.has_yielded {
             return 0;
         }
@@ -145,7 +148,7 @@ impl Board {
     }
 
     /// Handles a link to a peer with this board's id, and closes it.
-    pub(super) fn handle_clone(&mut self, id: LinkId, hello: &Hello) {
+    pub(in crate::board) fn handle_clone(&mut self, id: LinkId, hello: &Hello) {
         let Some(link) = self.links.links.get(&id) else {
             return;
         };
@@ -177,7 +180,7 @@ impl Board {
     }
 
     /// Gives up this board's identity, which the board at `endpoint` has used.
-    pub(super) fn yield_identity(&mut self, endpoint: SocketAddr) {
+    pub(in crate::board) fn yield_identity(&mut self, endpoint: SocketAddr) {
         self.member.membership.has_yielded = true;
         self.identity.record.yielded = Some(self.cx.me);
         self.store_identity(Vec::new(), Some(Box::new(endpoint)));
@@ -185,7 +188,7 @@ impl Board {
 
     /// Asks the node for a new identity, once the store is marked. If that write has failed, the
     /// new board offers all its records to the ring instead of judging them.
-    pub(super) fn on_yield_stored(&mut self, endpoint: SocketAddr) {
+    pub(in crate::board) fn on_yield_stored(&mut self, endpoint: SocketAddr) {
         let yields = true;
         let event = Event::ClonedCard { endpoint, yields };
         self.cx.out.events.push_back(event);

@@ -13,8 +13,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::outbox::LinkId;
-use super::{Board, Timer};
+use crate::board::outbox::LinkId;
+use crate::board::{Board, Timer};
 use roundel_base::call::{CallError, CallId, Rejection, Reply};
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
@@ -26,7 +26,7 @@ const ACKNOWLEDGE_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// Progress of the current value of the setting.
 #[derive(Debug, Default)]
-pub(super) struct PrivacySync {
+pub(in crate::board) struct PrivacySync {
     /// The value in this board's keyring file.
     stored: Privacy,
     /// Boards that reported that they have stored the current value.
@@ -37,7 +37,7 @@ pub(super) struct PrivacySync {
 }
 
 impl PrivacySync {
-    pub(super) fn new(stored: Privacy) -> Self {
+    pub(in crate::board) fn new(stored: Privacy) -> Self {
         PrivacySync {
             stored,
             ..PrivacySync::default()
@@ -47,7 +47,7 @@ impl PrivacySync {
 
 impl Board {
     /// Turns the setting on or off for the whole ring.
-    pub(super) fn set_private(
+    pub(in crate::board) fn set_private(
         &mut self,
         call: CallId,
         is_on: bool,
@@ -86,7 +86,7 @@ impl Board {
     }
 
     /// Handles the value that another board sent.
-    pub(super) fn handle_privacy(
+    pub(in crate::board) fn handle_privacy(
         &mut self,
         id: LinkId,
         peer: Id,
@@ -110,7 +110,7 @@ impl Board {
     }
 
     /// Handles the end of a write of the keyring file, successful or not.
-    pub(super) fn privacy_written(&mut self) {
+    pub(in crate::board) fn privacy_written(&mut self) {
         if self.is_keyring_settled() && self.key_store.problem().is_none() {
             self.privacy.stored = self.keys.privacy();
             self.send_privacy_to_all();
@@ -132,7 +132,7 @@ impl Board {
     }
 
     /// Sends the current value on a link, unless it was sent there already.
-    pub(super) fn send_privacy(&mut self, id: LinkId) {
+    pub(in crate::board) fn send_privacy(&mut self, id: LinkId) {
         let privacy = self.keys.privacy();
         let is_stored = self.privacy.stored == privacy;
         let Some(session) = self
@@ -151,7 +151,7 @@ impl Board {
 
     /// Answers waiting calls once the change is stored here and on every online member, or the
     /// deadline has passed.
-    pub(super) fn answer_privacy_calls(&mut self) {
+    pub(in crate::board) fn answer_privacy_calls(&mut self) {
         if self.privacy.calls.is_empty() || !self.is_keyring_settled() {
             return;
         }

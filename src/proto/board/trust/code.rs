@@ -13,9 +13,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::link::State;
-use super::outbox::{LinkId, Route, Transmit};
-use super::{Board, Phase, Timer};
+use crate::board::link::State;
+use crate::board::outbox::{LinkId, Route, Transmit};
+use crate::board::{Board, Phase, Timer};
 use crate::keyring::Admission;
 use crate::keyring::code::{Proof, Step, Verdict};
 use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
@@ -38,7 +38,7 @@ const CONNECTS_MAX: usize = 32;
 
 /// State of joining by code: the links that carry a proof, and the current attempt.
 #[derive(Debug, Default)]
-pub(super) struct CodeJoin {
+pub(in crate::board) struct CodeJoin {
     links: BTreeMap<LinkId, Option<Proof>>,
     /// Discovered boards with this cluster name, which may have a code. The membership drops the
     /// hints of boards that refuse a link, and new hints may take minutes to arrive.
@@ -58,7 +58,7 @@ struct JoinAttempt {
 
 impl Board {
     /// Generates a join code on this member.
-    pub(super) fn make_code(&mut self) -> Result<Reply, CallError> {
+    pub(in crate::board) fn make_code(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         if self.keys.is_open() {
             return Err(Rejection::OpenClusterNeedsNoCode.into());
@@ -82,7 +82,7 @@ impl Board {
     }
 
     /// Starts an attempt to join with a code that the owner entered on this board.
-    pub(super) fn enter_code(
+    pub(in crate::board) fn enter_code(
         &mut self,
         call: CallId,
         code: JoinCode,
@@ -112,7 +112,7 @@ impl Board {
     }
 
     /// Remembers a discovered board, which may later generate a code for this one.
-    pub(super) fn note_code_candidate(&mut self, id: Id) {
+    pub(in crate::board) fn note_code_candidate(&mut self, id: Id) {
         if self.keys.is_confirmed() || !self.cx.is_alone() {
             return self.join_code.discovered.clear();
         }
@@ -126,19 +126,19 @@ impl Board {
     }
 
     /// Returns whether the limit allows another link for proving a code.
-    pub(super) fn has_room_for_code(&mut self) -> bool {
+    pub(in crate::board) fn has_room_for_code(&mut self) -> bool {
         let links = &self.links.links;
         self.join_code.links.retain(|id, _| links.contains_key(id));
         self.join_code.links.len() < limit::JOIN_CODE_LINKS_MAX
     }
 
     /// Records that this link's hello was accepted only to prove a code.
-    pub(super) fn note_code_link(&mut self, id: LinkId) {
+    pub(in crate::board) fn note_code_link(&mut self, id: LinkId) {
         self.join_code.links.insert(id, None);
     }
 
     /// Starts the proof after the hello, if this board is the one that entered a code.
-    pub(super) fn begin_code(&mut self, id: LinkId, mine: PairingState) {
+    pub(in crate::board) fn begin_code(&mut self, id: LinkId, mine: PairingState) {
         let Some((parties, Admission::Code)) = self.parties(id, true) else {
             return;
         };
@@ -161,7 +161,7 @@ impl Board {
     }
 
     /// Handles the peer's next step of the proof.
-    pub(super) fn handle_code_step(&mut self, id: LinkId, step: &CodeStep) {
+    pub(in crate::board) fn handle_code_step(&mut self, id: LinkId, step: &CodeStep) {
         let proof = self.join_code.links.remove(&id).flatten();
         let mine = matches!(proof, Some(Proof::Offered { .. } | Proof::Shown { .. }));
         let Some((parties, _)) = self.parties(id, mine) else {
@@ -207,7 +207,7 @@ impl Board {
     }
 
     /// Handles a closed link, whose proof may be unfinished.
-    pub(super) fn on_code_link_closed(&mut self, id: LinkId) {
+    pub(in crate::board) fn on_code_link_closed(&mut self, id: LinkId) {
         if let Some(Some(proof)) = self.join_code.links.remove(&id) {
             self.keys.codes.closed(&proof);
             self.note_verdict();
@@ -222,7 +222,7 @@ impl Board {
     }
 
     /// Expires a generated code, and advances the attempt with an entered one.
-    pub(super) fn on_code_timer(&mut self) {
+    pub(in crate::board) fn on_code_timer(&mut self) {
         self.keys.codes.handle_timeout(self.cx.now.time);
         self.try_code();
         self.arm_code();

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Board;
-use super::context::Context;
+use crate::board::Board;
+use crate::board::context::Context;
 use crate::keyring::JoinRequest;
 use roundel_base::activity::Admission;
 use roundel_base::id::Id;
@@ -21,11 +21,11 @@ const SEARCHES_MISSED_MAX: u32 = 3;
 
 /// The boards that have a key of their own and do not pair, with the time of their last hello.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(BTreeMap<Id, Time>);
+pub(in crate::board) struct Waiting(BTreeMap<Id, Time>);
 
 impl Board {
     /// Records the sender of a hello if it belongs to a ring that would have to accept this board.
-    pub(super) fn note_closed_ring(&mut self, hello: &Hello) {
+    pub(in crate::board) fn note_closed_ring(&mut self, hello: &Hello) {
         let (id, current) = (hello.contact.id, self.keys.keyring().current.kid().0);
         if hello.cluster_name != self.cx.settings.cluster_name || id == self.cx.me {
             return;
@@ -48,13 +48,13 @@ impl Board {
     }
 
     /// Returns the boards that wait for this ring to accept them.
-    pub(super) fn waiting_boards(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
+    pub(in crate::board) fn waiting_boards(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
         let requests = self.keys.join_requests();
         requests.filter(|(id, request)| self.still_asks(id, request))
     }
 
     /// Returns the boards that still ask to join, although the owner has refused them.
-    pub(super) fn refused_boards(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
+    pub(in crate::board) fn refused_boards(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
         let requests = self.keys.refused_requests();
         requests.filter(|(id, request)| self.still_asks(id, request))
     }
@@ -64,12 +64,12 @@ impl Board {
     }
 
     /// Returns whether a board is a member that gets the cluster key without being accepted.
-    pub(super) fn is_known_member(&self, id: &Id) -> bool {
+    pub(in crate::board) fn is_known_member(&self, id: &Id) -> bool {
         self.cx.is_member(id) && !self.keys.is_unknown(id)
     }
 
     /// Returns who waits, and who is kept out.
-    pub(super) fn admission_status(&self) -> Admission {
+    pub(in crate::board) fn admission_status(&self) -> Admission {
         let mut closed = self.waiting.0.iter().filter(|(id, at)| {
             self.asks_to_join() && self.cx.is_recent(**at) && !self.cx.is_online(id)
         });
@@ -84,7 +84,7 @@ impl Board {
         }
     }
 
-    pub(super) fn asks_to_join(&self) -> bool {
+    pub(in crate::board) fn asks_to_join(&self) -> bool {
         matches!(
             self.pairing_state(),
             PairingState::Window | PairingState::Asks

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Board;
-use super::context::StorePurpose;
+use crate::board::Board;
+use crate::board::context::StorePurpose;
 use crate::session::refusal::Refusal;
 use roundel_base::activity::{ExcludedBoard, Exclusion};
 use roundel_base::endpoint::SocketAddr;
@@ -42,7 +42,7 @@ struct Attempts {
 
 /// What this board knows of its own exclusion, and of boards that fail to connect.
 #[derive(Debug, Default)]
-pub(super) struct Exclusions {
+pub(in crate::board) struct Exclusions {
     /// The board that has signed this one's revocation.
     revoked_by: Option<Id>,
     /// The member that has last refused to admit this board, and when.
@@ -53,7 +53,7 @@ pub(super) struct Exclusions {
 
 impl Board {
     /// Restores the revocation. The lock of an older release names no signer, and is dropped.
-    pub(super) fn open_exclusions(&mut self, metas: &BTreeMap<String, Bytes>) {
+    pub(in crate::board) fn open_exclusions(&mut self, metas: &BTreeMap<String, Bytes>) {
         let stored = metas.get(META_LOCKED_OUT);
         match stored.map(|bytes| postcard::from_bytes::<(Id, Id)>(bytes)) {
             Some(Ok((board, signer))) if board == self.cx.me => {
@@ -68,15 +68,15 @@ impl Board {
     }
 
     /// Returns the signer of this board's revocation, while that counts.
-    pub(super) fn revoked_by(&self) -> Option<Id> {
+    pub(in crate::board) fn revoked_by(&self) -> Option<Id> {
         (self.exclusions.revoked_by).filter(|signer| !self.keys.is_revoked(signer))
     }
 
-    pub(super) fn is_out(&self) -> bool {
+    pub(in crate::board) fn is_out(&self) -> bool {
         self.revoked_by().is_some()
     }
 
-    pub(super) fn awaits_acceptance(&self) -> bool {
+    pub(in crate::board) fn awaits_acceptance(&self) -> bool {
         self.exclusions.refused_by.is_some_and(|(member, at)| {
             let is_cut_off = self.cx.is_member(&member) && self.cx.linked.is_empty();
             is_cut_off && self.cx.is_recent(at) && !self.asks_to_join()
@@ -84,19 +84,19 @@ impl Board {
     }
 
     /// Returns whether another board is or was a member of this ring.
-    pub(super) fn knows_board(&self, id: &Id) -> bool {
+    pub(in crate::board) fn knows_board(&self, id: &Id) -> bool {
         *id != self.cx.me && (self.cx.roster_entry(id).is_some() || self.keys.is_revoked(id))
     }
 
     /// Returns whether a hello comes from a former member that still has a key of its own.
-    pub(super) fn is_returning(&self, hello: &Hello) -> bool {
+    pub(in crate::board) fn is_returning(&self, hello: &Hello) -> bool {
         matches!(hello.door, PairingState::Closed | PairingState::Shut)
             && self.knows_board(&hello.contact.id)
             && (hello.cluster.as_ref()).is_none_or(|ring| self.cx.is_own_ring(&ring.id))
     }
 
     /// Returns what a board that is not admitted is told.
-    pub(super) fn refusal_for(&self, id: &Id) -> Option<Refusal> {
+    pub(in crate::board) fn refusal_for(&self, id: &Id) -> Option<Refusal> {
         self.knows_board(id)
             .then(|| match self.keys.is_revoked(id) {
                 true => Refusal::Revoked,
@@ -106,7 +106,7 @@ impl Board {
 
     /// Returns whether a board's refusals count. To remove all members does not silence them, but
     /// a board that a confirmation has left out has no say.
-    pub(super) fn believes(&self, signer: &Id) -> bool {
+    pub(in crate::board) fn believes(&self, signer: &Id) -> bool {
         let is_former = self.cx.is_alone() && !self.keys.is_unknown(signer);
         (self.cx.is_member(signer) || is_former)
             && self.knows_board(signer)
@@ -114,7 +114,7 @@ impl Board {
     }
 
     /// Handles a refusal whose signature is verified.
-    pub(super) fn handle_refusal(&mut self, signer: Id, refusal: Refusal) {
+    pub(in crate::board) fn handle_refusal(&mut self, signer: Id, refusal: Refusal) {
         match refusal {
             Refusal::NotAdmitted => self.exclusions.refused_by = Some((signer, self.cx.now.time)),
             Refusal::Revoked if self.is_out() => {}
@@ -138,7 +138,7 @@ impl Board {
     }
 
     /// Records the hello of a known board that is revoked or has another cluster key.
-    pub(super) fn note_attempt(&mut self, hello: &Hello) {
+    pub(in crate::board) fn note_attempt(&mut self, hello: &Hello) {
         let (id, now) = (hello.contact.id, self.cx.now.time);
         // A board that was reset has another id.
         let (endpoint, attempts) = (hello.contact.endpoint, &mut self.exclusions.attempts);
@@ -158,7 +158,7 @@ impl Board {
     }
 
     /// Handles a link that is up, which ends every report about its two boards.
-    pub(super) fn clear_exclusions(&mut self, peer: &Id) {
+    pub(in crate::board) fn clear_exclusions(&mut self, peer: &Id) {
         self.exclusions.attempts.remove(peer);
         self.exclusions.refused_by = None;
         if self.exclusions.revoked_by.is_some() {
@@ -176,13 +176,13 @@ impl Board {
     }
 
     /// Returns the number of known boards that keep failing to connect.
-    pub(super) fn running_outside_count(&self) -> usize {
+    pub(in crate::board) fn running_outside_count(&self) -> usize {
         let boards = self.exclusions.attempts.keys();
         boards.filter(|id| self.is_running_outside(id)).count()
     }
 
     /// Lists the former members, and the members with another cluster key.
-    pub(super) fn excluded_boards(&self) -> Vec<ExcludedBoard> {
+    pub(in crate::board) fn excluded_boards(&self) -> Vec<ExcludedBoard> {
         let entries = self.cx.roster.iter().flat_map(|it| it.state().entries);
         let ids = entries
             .map(|entry| entry.id)

@@ -3,12 +3,12 @@
 
 use std::cell::Cell;
 
-use super::Board;
-use super::context::Phase;
-use super::link::session::LinkSession;
-use super::link::{LinkEvent, Received, State};
-use super::outbox::LinkId;
 use super::separation::needs_sides;
+use crate::board::Board;
+use crate::board::context::Phase;
+use crate::board::link::session::LinkSession;
+use crate::board::link::{LinkEvent, Received, State};
+use crate::board::outbox::LinkId;
 use crate::keyring::Admission;
 use crate::session::link::LinkKeys;
 use crate::session::version::FEATURE_REMOVALS;
@@ -52,7 +52,7 @@ impl Board {
         self.cx.is_on_trial = false;
     }
 
-    pub(super) fn new_handshake(&mut self, wanted: Option<&Id>) -> Handshake {
+    pub(in crate::board) fn new_handshake(&mut self, wanted: Option<&Id>) -> Handshake {
         let mut versions = session::versions(self.cx.formats(), self.cx.has_aes_instructions);
         versions.extend(self.cx.has_removals().then_some(FEATURE_REMOVALS));
         let hello = Hello {
@@ -119,7 +119,7 @@ impl Board {
     }
 
     /// Handles the next handshake message.
-    pub(super) fn handle_hello(&mut self, id: LinkId, message: Message) {
+    pub(in crate::board) fn handle_hello(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.links.links.get_mut(&id) else {
             return;
         };
@@ -260,7 +260,7 @@ impl Board {
 
     /// Completes the handshake. The link is then up, or becomes a pairing link if the boards share
     /// no key yet.
-    pub(super) fn complete_handshake(&mut self, id: LinkId, verified: AuthenticatedPeer) {
+    pub(in crate::board) fn complete_handshake(&mut self, id: LinkId, verified: AuthenticatedPeer) {
         let AuthenticatedPeer {
             hello,
             keys,
@@ -345,7 +345,7 @@ impl Board {
     }
 
     /// Sends the first messages after the hello. `kid` names the key that both boards have proved.
-    pub(super) fn start_link(&mut self, id: LinkId, hello: Hello, kid: Option<Kid>) {
+    pub(in crate::board) fn start_link(&mut self, id: LinkId, hello: Hello, kid: Option<Kid>) {
         let (peer, unconfirmed) = (hello.contact.id, hello.door != PairingState::Shut);
         let Some(kid) = kid else {
             return self.send_key(id, unconfirmed);
@@ -389,18 +389,18 @@ impl Board {
     }
 
     /// Returns the ids of this board's cluster keys, the current one first.
-    pub(super) fn kids(&self) -> Vec<[u8; 8]> {
+    pub(in crate::board) fn kids(&self) -> Vec<[u8; 8]> {
         self.keys.keyring().keys().map(|key| key.kid().0).collect()
     }
 
-    pub(super) fn pairing_state(&self) -> PairingState {
+    pub(in crate::board) fn pairing_state(&self) -> PairingState {
         self.keys
             .pairing_state(self.cx.now.time, self.cx.is_alone())
     }
 
     /// Returns the pairing state to announce to the `wanted` board. An accepted board must take
     /// this board's key, so this board must not appear to be asking for one too.
-    pub(super) fn pairing_state_for(&self, wanted: Option<&Id>) -> PairingState {
+    pub(in crate::board) fn pairing_state_for(&self, wanted: Option<&Id>) -> PairingState {
         match self.pairing_state() {
             PairingState::Window | PairingState::Asks
                 if wanted.is_some_and(|id| self.keys.is_accepted(id)) =>

@@ -19,8 +19,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::context::StorePurpose;
-use super::{Board, Timer};
+use crate::board::context::StorePurpose;
+use crate::board::{Board, Timer};
 use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::id::Id;
 use roundel_base::pair::META_FORMER_RING;
@@ -47,7 +47,7 @@ struct FormerRing {
 
 /// The state of a reset, and what remains of it afterwards.
 #[derive(Debug, Default)]
-pub(super) struct Reset {
+pub(in crate::board) struct Reset {
     /// The call that waits for the program's removal, and whether the board then asks to join.
     pending: Option<(CallId, bool)>,
     /// The former ring, and when it was last seen. The board's start counts as such a time.
@@ -56,7 +56,11 @@ pub(super) struct Reset {
 
 impl Board {
     /// Starts the reset of a board that is out. With `joins`, it then asks a ring to accept it.
-    pub(super) fn reset(&mut self, call: CallId, joins: bool) -> Result<Option<Reply>, CallError> {
+    pub(in crate::board) fn reset(
+        &mut self,
+        call: CallId,
+        joins: bool,
+    ) -> Result<Option<Reply>, CallError> {
         let Some(signer) = self.revoked_by() else {
             return Err(not_revoked());
         };
@@ -86,7 +90,7 @@ impl Board {
 
     /// Replaces the cluster key, now that no restart can bring the program back. With the old key
     /// the board could join a member that has missed the revocation.
-    pub(super) fn on_reset_stored(&mut self, is_durable: bool) {
+    pub(in crate::board) fn on_reset_stored(&mut self, is_durable: bool) {
         let Some((call, joins)) = self.reset.pending.take() else {
             return;
         };
@@ -108,7 +112,7 @@ impl Board {
         self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset);
     }
 
-    pub(super) fn on_reset_timer(&mut self) {
+    pub(in crate::board) fn on_reset_timer(&mut self) {
         match self.is_keyring_settled() && self.key_store.problem().is_none() {
             true => self.yield_identity(self.cx.settings.endpoint),
             false => self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset),
@@ -116,7 +120,7 @@ impl Board {
     }
 
     /// Restores the record of the former ring.
-    pub(super) fn open_former_ring(&mut self, metas: &BTreeMap<String, Bytes>) {
+    pub(in crate::board) fn open_former_ring(&mut self, metas: &BTreeMap<String, Bytes>) {
         let stored = metas.get(META_FORMER_RING);
         let former = stored.and_then(|it| postcard::from_bytes::<FormerRing>(it).ok());
         let former = former.filter(|it| it.revoked != self.cx.me);
@@ -124,12 +128,12 @@ impl Board {
     }
 
     /// Returns whether the ring's name and address may belong to the former ring.
-    pub(super) fn defers_to_former_ring(&self) -> bool {
+    pub(in crate::board) fn defers_to_former_ring(&self) -> bool {
         (self.reset.former.as_ref()).is_some_and(|(former, _)| !former.is_silent)
     }
 
     /// Handles discovery's report of a board.
-    pub(super) fn note_former_board(&mut self, id: &Id) {
+    pub(in crate::board) fn note_former_board(&mut self, id: &Id) {
         if let Some((former, seen)) = &mut self.reset.former
             && former.boards.contains(id)
         {
@@ -142,7 +146,7 @@ impl Board {
 
     /// Notes the former ring's silence. The record ends once this board has a ring with others,
     /// whose members must agree on the board that serves the name.
-    pub(super) fn settle_former_ring(&mut self) {
+    pub(in crate::board) fn settle_former_ring(&mut self) {
         let Some((former, seen)) = &mut self.reset.former else {
             return;
         };
