@@ -84,7 +84,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use self::context::Settings;
-use self::context::{CallPurpose, Context, DataEvent, Phase, Timer};
+use self::context::{Context, DataEvent, Phase, Timer};
 pub use self::integrity::{has_all_records, reports_loss};
 pub use self::link::LinkEvent;
 pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Route, Transmit};
@@ -150,8 +150,8 @@ pub struct Board {
     /// The changed program, until the driver polls it.
     changed_program: Option<Arc<Program>>,
     scheduler: schedule::Scheduling,
-    routing: chord::routing::Routing,
-    finger_next: u32,
+    chord: chord::Chord,
+
     /// See [`Board::with_file_search`].
     awaits_file_search: bool,
 }
@@ -200,9 +200,9 @@ impl Board {
             program: program::ProgramReplica::default(),
             changed_program: None,
             scheduler: schedule::Scheduling::new(me, now.time),
-            routing: chord::routing::Routing::new(me),
+            chord: chord::Chord::new(me),
             uplink: Default::default(),
-            finger_next: 0,
+
             awaits_file_search: false,
         }
     }
@@ -449,9 +449,7 @@ impl Board {
         self.repair.check_invariants();
         self.strong.check_invariants();
         self.scheduler.check_invariants();
-        if self.cx.is_partial() {
-            self.routing.ring.check_invariants();
-        }
+        self.chord.check_invariants(&self.cx);
     }
 
     /// Processes the consequences of an input until no notices remain.
@@ -468,7 +466,9 @@ impl Board {
                 );
                 self.uplink.advance(&mut self.cx);
             }
-            self.settle_ring();
+            while let Some(output) = self.chord.poll(&mut self.cx) {
+                self.handle_chord_output(output);
+            }
             self.settle_fingerprint();
             self.settle_former_ring();
             self.bucket.answer_delegated(&mut self.cx);

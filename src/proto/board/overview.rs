@@ -26,7 +26,7 @@ impl Board {
     }
 
     pub(super) fn overview(&mut self) -> Reply {
-        let (predecessor, successors) = self.own_pointers();
+        let (predecessor, successors) = self.chord.own_pointers(&mut self.cx);
         let roster = self
             .cx
             .roster

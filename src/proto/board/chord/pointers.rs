@@ -8,20 +8,21 @@
 //! The two lookups differ because routing needs boards that respond, whereas the replicas of a key
 //! must not move when a board goes offline.
 
-use crate::board::Board;
+use super::Chord;
+use crate::board::context::Context;
 use crate::ring::structure::Row;
 use roundel_base::call::{CallError, Finger, NodeRef, Rejection, Reply, Target, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
 
-impl Board {
+impl Chord {
     /// Describes the target of a pointer. A board that the detector does not watch is assumed to be
     /// online.
-    pub(in crate::board) fn pointer_ref(&self, id: &Id) -> NodeRef {
-        let node = self.cx.node_ref(id);
-        match (self.cx.is_member(id), self.routing.contact(id)) {
-            (false, Some(contact)) if *id != self.cx.me => NodeRef {
+    pub(super) fn pointer_ref(&self, cx: &Context, id: &Id) -> NodeRef {
+        let node = cx.node_ref(id);
+        match (cx.is_member(id), self.learnt.get(id)) {
+            (false, Some(contact)) if *id != cx.me => NodeRef {
                 name: Some(contact.name.clone()),
                 endpoint: Some(contact.endpoint),
                 alive: true,
@@ -32,37 +33,38 @@ impl Board {
     }
 
     /// Builds the reply to a successful join call.
-    pub(in crate::board) fn joined_reply(&mut self) -> Reply {
-        let (mut predecessor, mut successors) = self.own_pointers();
-        if !self.cx.is_in_pointer_ring() {
+    pub(in crate::board) fn joined_reply(&mut self, cx: &mut Context) -> Reply {
+        let (mut predecessor, mut successors) = self.own_pointers(cx);
+        if !cx.is_in_pointer_ring() {
             // The pointers are set up shortly. Until then the roster yields the same boards.
-            let near = self.cx.pointers();
+            let near = cx.pointers();
             predecessor = near.predecessor();
             successors = near.successors(limit::SUCCESSORS_MAX);
         }
         Reply::Joined {
-            id: self.cx.me,
-            predecessor: self.cx.node_ref(&predecessor),
-            successors: self.cx.node_refs(&successors),
+            id: cx.me,
+            predecessor: cx.node_ref(&predecessor),
+            successors: cx.node_refs(&successors),
         }
     }
 
     pub(in crate::board) fn find(
         &mut self,
+        cx: &mut Context,
         target: Option<Target>,
         successor: bool,
     ) -> Result<Reply, CallError> {
-        self.cx.check_ring()?;
-        let pointers = self.cx.pointers();
-        let me = self.cx.me;
-        let (predecessor, successors) = self.own_pointers();
+        cx.check_ring()?;
+        let pointers = cx.pointers();
+        let me = cx.me;
+        let (predecessor, successors) = self.own_pointers(cx);
         let (node, copies) = match target {
             None if successor => (successors[0], Vec::new()),
             None => (predecessor, Vec::new()),
             Some(Target::Id(id)) if successor => (pointers.successor_of(&id), Vec::new()),
             Some(Target::Id(id)) => (pointers.predecessor_of(&id), Vec::new()),
             Some(Target::Key(key)) => {
-                let view = self.cx.view().ok_or(Unavailability::NoRoster)?;
+                let view = cx.view().ok_or(Unavailability::NoRoster)?;
                 let copies = view.copy_sets(&key.point()).target().to_vec();
                 let primary = copies[0];
                 let node = if successor {
@@ -73,38 +75,38 @@ impl Board {
                 (node, copies)
             }
         };
-        let path = self.cx.settings.structure.path(&me, &node);
+        let path = cx.settings.structure.path(&me, &node);
         let hops = path.len() - 1;
-        let copies = self.cx.node_refs(&copies);
+        let copies = cx.node_refs(&copies);
         Ok(Reply::Lookup {
-            node: self.pointer_ref(&node),
+            node: self.pointer_ref(cx, &node),
             path,
             hops,
             copies,
         })
     }
 
-    fn finger_rows(&mut self) -> Vec<Row> {
-        if self.cx.is_partial() {
-            return self.finger_rows_partial();
+    fn finger_rows(&mut self, cx: &mut Context) -> Vec<Row> {
+        if cx.is_partial() {
+            return self.finger_rows_partial(cx);
         }
-        let pointers = self.cx.pointers();
-        self.cx.settings.structure.rows(&self.cx.me, &pointers)
+        let pointers = cx.pointers();
+        cx.settings.structure.rows(&cx.me, &pointers)
     }
 
     /// Returns the known fingers: those within the successor list, and those that were learned.
-    fn finger_rows_partial(&self) -> Vec<Row> {
-        let ring = &self.routing.ring;
+    fn finger_rows_partial(&self, cx: &Context) -> Vec<Row> {
+        let ring = &self.ring;
         let fingers = ring.fingers();
         let node_of = |index: u32, start: &Id| {
             let mut near = ring.successors().iter();
-            let within = near.find(|id| start.is_in_half_open(&self.cx.me, id));
+            let within = near.find(|id| start.is_in_half_open(&cx.me, id));
             within.or_else(|| fingers.get(&index)).copied()
         };
         let rows = (0..Id::BITS).filter_map(|index| {
-            let start = self.cx.me.plus_power_of_two(index);
+            let start = cx.me.plus_power_of_two(index);
             let node = match ring.successors().is_empty() {
-                true => Some(self.cx.me),
+                true => Some(cx.me),
                 false => node_of(index, &start),
             };
             node.map(|node| Row { index, start, node })
@@ -112,87 +114,86 @@ impl Board {
         rows.collect()
     }
 
-    fn finger(&self, row: &Row) -> Finger {
+    fn finger(&self, cx: &Context, row: &Row) -> Finger {
         Finger {
             index: row.index,
             start: row.start,
-            node: self.pointer_ref(&row.node),
+            node: self.pointer_ref(cx, &row.node),
         }
     }
 
-    pub(in crate::board) fn fingers(&mut self) -> Result<Reply, CallError> {
-        self.cx.check_ring()?;
-        let (predecessor, successors) = self.own_pointers();
-        let rows = self.finger_rows();
+    pub(in crate::board) fn fingers(&mut self, cx: &mut Context) -> Result<Reply, CallError> {
+        cx.check_ring()?;
+        let (predecessor, successors) = self.own_pointers(cx);
+        let rows = self.finger_rows(cx);
         Ok(Reply::Fingers {
-            predecessor: self.pointer_ref(&predecessor),
-            successors: successors.iter().map(|id| self.pointer_ref(id)).collect(),
-            fingers: rows.iter().map(|row| self.finger(row)).collect(),
+            predecessor: self.pointer_ref(cx, &predecessor),
+            successors: successors
+                .iter()
+                .map(|id| self.pointer_ref(cx, id))
+                .collect(),
+            fingers: rows.iter().map(|row| self.finger(cx, row)).collect(),
         })
     }
 
-    /// In mode `full`, stabilising recomputes the pointers and compares rosters with the successor.
-    pub(in crate::board) fn stabilize(&mut self) -> Result<Reply, CallError> {
-        self.cx.check_ring()?;
-        let before = self.cx.pointers();
-        self.cx.pointers = None;
-        let after = self.cx.pointers();
-        let successor = after.clockwise(1);
-        if successor != self.cx.me {
-            self.cx.compare_rosters(&successor);
-        }
-        Ok(Reply::Stabilized {
-            successors: self.cx.node_refs(&after.successors(limit::SUCCESSORS_MAX)),
-            changed: before != after,
-        })
-    }
-
-    pub(in crate::board) fn init_fingers(&mut self) -> Result<Reply, CallError> {
-        self.cx.check_ring()?;
-        self.cx.pointers = None;
+    pub(in crate::board) fn init_fingers(&mut self, cx: &mut Context) -> Result<Reply, CallError> {
+        cx.check_ring()?;
+        cx.pointers = None;
         self.finger_next = 0;
-        if self.cx.is_partial() {
-            self.routing.ring.fix_every_finger();
+        if cx.is_partial() {
+            self.ring.fix_every_finger();
         }
         Ok(Reply::FingersInitialized {
-            count: self.finger_rows().len(),
+            count: self.finger_rows(cx).len(),
         })
     }
 
-    pub(in crate::board) fn fix_fingers(&mut self) -> Result<Reply, CallError> {
-        self.cx.check_ring()?;
-        let rows = self.finger_rows();
+    pub(in crate::board) fn fix_fingers(&mut self, cx: &mut Context) -> Result<Reply, CallError> {
+        cx.check_ring()?;
+        let rows = self.finger_rows(cx);
         if rows.is_empty() {
             return Err(Unavailability::NoFingers.into());
         }
         let row = rows[self.finger_next as usize % rows.len()];
         self.finger_next = self.finger_next.wrapping_add(1);
-        Ok(Reply::FingerFixed(self.finger(&row)))
+        Ok(Reply::FingerFixed(self.finger(cx, &row)))
     }
 
-    pub(in crate::board) fn handle_notify(&mut self, node: SocketAddr) -> Result<Reply, CallError> {
-        self.cx.check_ring()?;
-        let contacts = self
-            .cx
-            .roster
-            .iter()
-            .flat_map(|roster| roster.state().contacts);
-        let learnt = self.routing.contact_at(&node).cloned();
-        let known = contacts
-            .into_iter()
-            .chain(learnt)
-            .find(|contact| contact.endpoint == node);
-        let Some(known) = known else {
+    pub(in crate::board) fn handle_notify(
+        &mut self,
+        cx: &mut Context,
+        node: SocketAddr,
+    ) -> Result<Reply, CallError> {
+        cx.check_ring()?;
+        let contacts = cx.roster.iter().flat_map(|it| it.state().contacts);
+        let mut known = contacts.chain(self.learnt.values().cloned());
+        let Some(known) = known.find(|contact| contact.endpoint == node) else {
             return Err(Rejection::UnknownAddress(node).into());
         };
-        if self.cx.is_partial() && known.id != self.cx.me {
+        if cx.is_partial() && known.id != cx.me {
             let notify = roundel_base::pointer::Request::Notify;
-            self.routing.ring.handle_request(known.id, notify);
+            self.ring.handle_request(known.id, notify);
         }
-        let (predecessor, _) = self.own_pointers();
+        let (predecessor, _) = self.own_pointers(cx);
         Ok(Reply::Notified {
             accepted: predecessor == known.id,
-            predecessor: self.pointer_ref(&predecessor),
+            predecessor: self.pointer_ref(cx, &predecessor),
         })
     }
+}
+
+/// In mode `full`, stabilising recomputes the pointers and compares rosters with the successor.
+pub(in crate::board) fn stabilize(cx: &mut Context) -> Result<Reply, CallError> {
+    cx.check_ring()?;
+    let before = cx.pointers();
+    cx.pointers = None;
+    let after = cx.pointers();
+    let successor = after.clockwise(1);
+    if successor != cx.me {
+        cx.compare_rosters(&successor);
+    }
+    Ok(Reply::Stabilized {
+        successors: cx.node_refs(&after.successors(limit::SUCCESSORS_MAX)),
+        changed: before != after,
+    })
 }

@@ -13,20 +13,18 @@
 //! The roster (`placement`), never the pointers, determines the replicas of a key.
 //! `bucket/delegate.rs` delegates an operation on a key whose replicas are elsewhere.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::walk::Walk;
-use crate::board::CallPurpose;
-use crate::board::{Board, Phase, Timer};
-use crate::ring::partial::{Event, Found, Partial};
-use roundel_base::call::{CallError, CallId, Finger, Reply, Target, Unavailability};
-use roundel_base::endpoint::SocketAddr;
+use super::{Chord, Output};
+use crate::board::context::{CallPurpose, Context, Phase, Timer};
+use crate::ring::partial::{Event, Found};
+use roundel_base::call::{self, CallError, CallId, Finger, Reply, Target, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::member::{ClusterId, Contact};
 use roundel_base::pointer::{self, QueryId, Request};
-use roundel_wire::peer::{RingCall, RingReply};
+use roundel_wire::peer::RingReply;
 
 /// Range of the interval between stabilisation rounds, in milliseconds.
 const TICK_MS: (u64, u64) = (800, 1_200);
@@ -35,192 +33,118 @@ const ENTER_MS: (u64, u64) = (100, 300);
 
 /// The purpose of a lookup.
 #[derive(Debug)]
-enum LookupPurpose {
-    Client {
-        call: CallId,
-        key: Option<Key>,
-        successor: bool,
-    },
-    Finger {
-        call: CallId,
-        index: u32,
-        start: Id,
-    },
+pub(super) enum LookupPurpose {
+    Call(CallId, Query),
     Operation(u64),
 }
 
-/// A board's ring pointers, and the requests that wait for them.
+/// The subject of a client's lookup.
 #[derive(Debug)]
-pub(in crate::board) struct Routing {
-    pub(in crate::board) ring: Partial,
-    learnt: BTreeMap<Id, Contact>,
-    lookups: BTreeMap<u64, LookupPurpose>,
-    /// Pending stabilise calls, each with the successor list from before the round.
-    rounds: Vec<(CallId, Vec<Id>)>,
-    /// The roster's members as last passed to the failure detector.
-    watched: BTreeSet<Id>,
-    /// Ring walks in progress, one for each scan.
-    pub(in crate::board) walks: BTreeMap<u64, Walk>,
+pub(super) enum Query {
+    Neighbour { key: Option<Key>, successor: bool },
+    Finger { index: u32, start: Id },
 }
 
-impl Routing {
-    pub(in crate::board) fn new(me: Id) -> Self {
-        Routing {
-            ring: Partial::new(me, limit::SUCCESSORS_MAX),
-            learnt: BTreeMap::new(),
-            lookups: BTreeMap::new(),
-            rounds: Vec::new(),
-            watched: BTreeSet::new(),
-            walks: BTreeMap::new(),
-        }
-    }
-
-    /// Returns the cached contact of a board outside the roster.
-    pub(in crate::board) fn contact(&self, id: &Id) -> Option<&Contact> {
-        self.learnt.get(id)
-    }
-
-    /// Returns the cached contact with this address.
-    pub(in crate::board) fn contact_at(&self, endpoint: &SocketAddr) -> Option<&Contact> {
-        let mut learnt = self.learnt.values();
-        learnt.find(|contact| contact.endpoint == *endpoint)
-    }
-
-    /// Caches a contact. A full table evicts a contact that no pointer needs.
-    pub(in crate::board) fn learn(&mut self, contact: Contact) {
-        let rank = |contact: &Contact| (contact.boot, contact.renewal);
-        let known = self.learnt.get(&contact.id);
-        if known.is_some_and(|known| rank(known) > rank(&contact)) {
-            return;
-        }
-        if known.is_none() && self.learnt.len() >= limit::LEARNT_CONTACTS_MAX {
-            let ring = &self.ring;
-            let needed = |id: &Id| {
-                ring.successors().contains(id)
-                    || ring.predecessor() == Some(*id)
-                    || ring.fingers().values().any(|finger| finger == id)
-            };
-            let spare = self.learnt.keys().find(|id| !needed(id)).copied();
-            spare.and_then(|id| self.learnt.remove(&id));
-        }
-        self.learnt.insert(contact.id, contact);
-    }
-
-    pub(in crate::board) fn note_alive(&mut self, id: Id) {
-        self.ring.handle_hint(id);
-    }
-
-    pub(in crate::board) fn leave(&mut self, orderly: bool) {
-        match orderly && self.ring.is_member() {
-            true => self.ring.leave_orderly(),
-            false => self.ring.leave_immediately(),
-        }
-    }
-}
-
-impl Board {
-    pub(in crate::board) fn found_ring(&mut self) {
-        if self.cx.is_partial() {
-            self.routing.ring.found();
-            self.cx.rearm(self.cx.now.time, Timer::RingTick);
+impl Chord {
+    pub(in crate::board) fn found_ring(&mut self, cx: &mut Context) {
+        if cx.is_partial() {
+            self.ring.found();
+            cx.rearm(cx.now.time, Timer::RingTick);
         }
     }
 
     /// Restores the pointers after a restart from this board's neighbours in the roster.
-    pub(in crate::board) fn resume_ring(&mut self) {
-        if !self.cx.is_partial() {
+    pub(in crate::board) fn resume_ring(&mut self, cx: &mut Context) {
+        if !cx.is_partial() {
             return;
         }
-        let me = self.cx.me;
-        let mut others = self.cx.member_ids();
+        let me = cx.me;
+        let mut others = cx.member_ids();
         others.retain(|id| *id != me);
         let after = others.partition_point(|id| *id < me);
         others.rotate_left(after);
-        let ring = &mut self.routing.ring;
+        let ring = &mut self.ring;
         match others.is_empty() {
             true => ring.found(),
             false => ring.resume(others.last().copied(), others),
         }
-        self.cx.rearm(self.cx.now.time, Timer::RingTick);
+        cx.rearm(cx.now.time, Timer::RingTick);
     }
 
     /// Enters the pointer ring after admission by `sponsor`, this board's predecessor.
-    pub(in crate::board) fn join_ring_at(&mut self, sponsor: Id, anew: bool) {
-        let mode = self.cx.roster.as_ref().map(|roster| roster.cluster().mode);
-        if let Some(mode) = mode.filter(|mode| *mode != self.cx.settings.ring_mode) {
-            self.cx
-                .out
-                .events
-                .push_back(roundel_base::call::Event::ModeAdopted(mode));
+    pub(in crate::board) fn join_ring_at(&mut self, cx: &mut Context, sponsor: Id, anew: bool) {
+        let mode = cx.roster.as_ref().map(|roster| roster.cluster().mode);
+        if let Some(mode) = mode.filter(|mode| *mode != cx.settings.ring_mode) {
+            cx.out.events.push_back(call::Event::ModeAdopted(mode));
         }
         // A board that is admitted twice keeps its pointers.
-        if self.cx.is_partial() && (anew || !self.routing.ring.is_member()) {
-            self.routing.ring.join(sponsor);
-            self.cx.rearm(self.cx.now.time, Timer::RingTick);
+        if cx.is_partial() && (anew || !self.ring.is_member()) {
+            self.ring.join(sponsor);
+            cx.rearm(cx.now.time, Timer::RingTick);
         }
     }
 
     /// Retries entering the pointer ring after a failed join, or after all successors have failed.
-    pub(in crate::board) fn enter_ring(&mut self) {
-        let ring = &self.routing.ring;
+    pub(in crate::board) fn enter_ring(&mut self, cx: &mut Context) {
+        let ring = &self.ring;
         let is_in = ring.is_member() && !ring.successors().is_empty();
-        if self.cx.phase != Phase::Joined || !self.cx.is_partial() || is_in {
+        if cx.phase != Phase::Joined || !cx.is_partial() || is_in {
             return;
         }
         // An isolated member stays a member. If all boards of a small ring left the pointer ring at
         // once, there would be nothing left to join.
         let isolated = ring.is_member();
-        let before = self.cx.pointers().predecessor();
-        if before == self.cx.me {
-            let wait = self.cx.jitter_ms(TICK_MS.0, TICK_MS.1);
-            self.cx.rearm(self.cx.now.time + wait, Timer::EnterRing);
+        let before = cx.pointers().predecessor();
+        if before == cx.me {
+            let wait = cx.jitter_ms(TICK_MS.0, TICK_MS.1);
+            cx.rearm(cx.now.time + wait, Timer::EnterRing);
         } else if isolated {
-            self.routing.ring.handle_hint(before);
+            self.ring.handle_hint(before);
         } else {
-            self.routing.ring.join(before);
+            self.ring.join(before);
         }
     }
 
-    pub(in crate::board) fn tick_ring(&mut self) {
-        if self.cx.phase != Phase::Joined || !self.cx.is_partial() {
+    pub(in crate::board) fn tick_ring(&mut self, cx: &mut Context) {
+        if cx.phase != Phase::Joined || !cx.is_partial() {
             return;
         }
-        self.routing.ring.handle_tick();
+        self.ring.handle_tick();
         // A neighbour by the pointers must also be one by the roster. Otherwise the two have not
         // compared rosters yet: a joiner may have been admitted far from its position.
-        let ring = &self.routing.ring;
+        let ring = &self.ring;
         let next = (ring.successors().iter().copied()).chain(ring.predecessor());
-        let unknown: Vec<Id> = next.filter(|id| !self.cx.is_member(id)).collect();
+        let unknown: Vec<Id> = next.filter(|id| !cx.is_member(id)).collect();
         for id in unknown {
-            self.cx.compare_rosters(&id);
+            cx.compare_rosters(&id);
         }
-        let wait = self.cx.jitter_ms(TICK_MS.0, TICK_MS.1);
-        self.cx.rearm(self.cx.now.time + wait, Timer::RingTick);
+        let wait = cx.jitter_ms(TICK_MS.0, TICK_MS.1);
+        cx.rearm(cx.now.time + wait, Timer::RingTick);
     }
 
-    /// Returns a board's contact from the roster, or as learned from a hello or another board.
-    fn contact_of(&self, id: &Id) -> Option<Contact> {
-        if *id == self.cx.me {
-            return Some(self.cx.my_contact());
+    /// Like [`Chord::contact`], for this board too.
+    fn contact_of(&self, cx: &Context, id: &Id) -> Option<Contact> {
+        if *id == cx.me {
+            return Some(cx.my_contact());
         }
-        let known = self.cx.roster_contact(id);
-        known.or_else(|| self.routing.contact(id)).cloned()
+        self.contact(cx, id).cloned()
     }
 
     /// Handles another board's pointer request.
     pub(in crate::board) fn handle_pointer_request(
         &mut self,
+        cx: &Context,
         from: &Id,
         cluster: ClusterId,
         request: Request,
     ) -> RingReply {
-        let mine = self.cx.roster.as_ref().map(|roster| roster.cluster().id);
-        let member = self.cx.phase == Phase::Joined && self.cx.is_partial();
+        let mine = cx.roster.as_ref().map(|roster| roster.cluster().id);
+        let member = cx.phase == Phase::Joined && cx.is_partial();
         let reply = match member && mine == Some(cluster) {
-            true => self.routing.ring.handle_request(*from, request),
+            true => self.ring.handle_request(*from, request),
             false => pointer::Reply::NotMember,
         };
-        let contacts = reply.boards().filter_map(|id| self.contact_of(id));
+        let contacts = reply.boards().filter_map(|id| self.contact_of(cx, id));
         RingReply::Told {
             contacts: contacts.collect(),
             reply,
@@ -228,14 +152,20 @@ impl Board {
     }
 
     /// Handles the reply to a pointer request, or its timeout.
-    pub(in crate::board) fn on_pointer_reply(&mut self, query: QueryId, reply: Option<RingReply>) {
-        let reply = self.learn_contacts(reply);
-        self.routing.ring.handle_reply(query, reply);
+    pub(in crate::board) fn on_pointer_reply(
+        &mut self,
+        cx: &Context,
+        query: QueryId,
+        reply: Option<RingReply>,
+    ) {
+        let reply = self.learn_contacts(cx, reply);
+        self.ring.handle_reply(query, reply);
     }
 
     /// Caches the contacts in a reply, and returns the pointer reply itself.
-    pub(in crate::board) fn learn_contacts(
+    pub(super) fn learn_contacts(
         &mut self,
+        cx: &Context,
         reply: Option<RingReply>,
     ) -> Option<pointer::Reply> {
         match reply {
@@ -245,8 +175,8 @@ impl Board {
                 let named: BTreeSet<Id> = reply.boards().copied().collect();
                 let of_named = |contact: &Contact| named.contains(&contact.id);
                 for contact in contacts.into_iter().filter(of_named) {
-                    if contact.id != self.cx.me {
-                        self.routing.learn(contact);
+                    if contact.id != cx.me {
+                        self.learn(contact);
                     }
                 }
                 Some(reply)
@@ -255,132 +185,109 @@ impl Board {
         }
     }
 
-    /// Sends the machine's requests and handles its events. Runs after every input.
-    pub(in crate::board) fn settle_ring(&mut self) {
+    /// Handles the machine's events, up to the next one that concerns another part.
+    pub(in crate::board) fn poll(&mut self, cx: &mut Context) -> Option<Output> {
         loop {
-            self.send_pointer_requests();
-            self.cx.in_pointer_ring = self.routing.ring.is_member();
-            let Some(event) = self.routing.ring.poll_event() else {
-                break;
-            };
-            match event {
-                Event::Joined => self.member.check_coverage(&mut self.cx),
-                Event::JoinFailed | Event::Isolated => {
-                    let wait = self.cx.jitter_ms(ENTER_MS.0, ENTER_MS.1);
-                    self.cx.rearm(self.cx.now.time + wait, Timer::EnterRing);
+            if let Some((query, to, request)) = self.ring.poll_ask() {
+                return Some(Output::Ask(to, request, CallPurpose::Pointers(query)));
+            }
+            cx.in_pointer_ring = self.ring.is_member();
+            match self.ring.poll_event() {
+                None => break,
+                Some(Event::Joined) => return Some(Output::Joined),
+                Some(Event::JoinFailed | Event::Isolated) => {
+                    let wait = cx.jitter_ms(ENTER_MS.0, ENTER_MS.1);
+                    cx.rearm(cx.now.time + wait, Timer::EnterRing);
                 }
-                Event::Lookup(number, found) => self.on_lookup_done(number, found),
+                Some(Event::Lookup(number, found)) => match self.lookups.remove(&number) {
+                    Some(LookupPurpose::Operation(operation)) => {
+                        let primary = found.map(|found| found.owner);
+                        return Some(Output::PrimaryFound { operation, primary });
+                    }
+                    Some(LookupPurpose::Call(call, query)) => {
+                        self.answer_lookup(cx, call, query, found)
+                    }
+                    None => {}
+                },
             }
         }
-        if !self.routing.rounds.is_empty() && !self.routing.ring.is_stabilising() {
-            self.end_rounds();
+        if !self.rounds.is_empty() && !self.ring.is_stabilising() {
+            self.end_rounds(cx);
         }
-    }
-
-    pub(in crate::board) fn send_pointer_requests(&mut self) {
-        while let Some((query, to, request)) = self.routing.ring.poll_ask() {
-            self.send_pointer_request(&to, request, CallPurpose::Pointers(query));
-        }
-    }
-
-    /// Sends a pointer request to another board.
-    pub(in crate::board) fn send_pointer_request(
-        &mut self,
-        to: &Id,
-        request: Request,
-        purpose: CallPurpose,
-    ) {
-        if let Some(roster) = &self.cx.roster {
-            let cluster = roster.cluster().id;
-            self.ring_call(to, RingCall::Ask { cluster, request }, purpose);
-        }
+        None
     }
 
     /// In mode `partial`, returns a board that precedes `joiner` more closely than this one. Only
     /// the immediate predecessor may admit a joiner.
-    pub(in crate::board) fn nearer_to(&self, joiner: &Id) -> Option<Contact> {
-        if !self.cx.is_partial() {
+    pub(in crate::board) fn nearer_to(&self, cx: &Context, joiner: &Id) -> Option<Contact> {
+        if !cx.is_partial() {
             return None;
         }
-        let ring = &self.routing.ring;
+        let ring = &self.ring;
         let pointers = ring.successors().iter().chain(ring.fingers().values());
         let mut known: Vec<Id> = pointers
-            .filter(|id| !self.cx.is_member(id) || self.cx.is_online(id))
+            .filter(|id| !cx.is_member(id) || cx.is_online(id))
             .copied()
             .collect();
-        known.extend(self.cx.online_peers());
-        known.retain(|id| id.is_in_open(&self.cx.me, joiner));
+        known.extend(cx.online_peers());
+        known.retain(|id| id.is_in_open(&cx.me, joiner));
         let nearest = known
             .into_iter()
             .reduce(|best, id| match id.is_in_open(&best, joiner) {
                 true => id,
                 false => best,
             });
-        nearest.and_then(|id| self.contact_of(&id))
+        nearest.and_then(|id| self.contact_of(cx, &id))
     }
 
-    /// Restricts the failure detector to the neighbourhood after a roster change.
-    pub(in crate::board) fn watch_neighbourhood(&mut self) {
-        if !self.cx.is_partial() {
-            return;
-        }
-        let members: BTreeSet<Id> = self.cx.member_ids().into_iter().collect();
-        let watched = std::mem::replace(&mut self.routing.watched, members);
-        let roster = self.cx.roster.as_ref();
-        let beyond = |id: &&Id| roster.is_some_and(|roster| roster.entry(id).is_none());
-        let beyond: Vec<Id> = watched.iter().filter(beyond).copied().collect();
-        for id in beyond {
-            self.cx.detector.forget(self.cx.now.time, &id);
-            self.member.check_caught_up(&mut self.cx);
-        }
-        for id in self.cx.online_peers() {
-            self.routing.note_alive(id);
-        }
+    /// Notes the neighbourhood after a roster change. Returns the boards that have left it.
+    pub(in crate::board) fn watch_neighbourhood(&mut self, cx: &Context) -> Vec<Id> {
+        let members: BTreeSet<Id> = cx.member_ids().into_iter().collect();
+        let watched = std::mem::replace(&mut self.watched, members);
+        let roster = cx.roster.as_ref();
+        let beyond = |id: &Id| roster.is_some_and(|roster| roster.entry(id).is_none());
+        watched.into_iter().filter(beyond).collect()
     }
 
     /// Returns this board's predecessor and successors. A board that is alone is its own neighbour.
-    pub(in crate::board) fn own_pointers(&mut self) -> (Id, Vec<Id>) {
-        if !self.cx.is_partial() {
-            let pointers = self.cx.pointers();
+    pub(in crate::board) fn own_pointers(&mut self, cx: &mut Context) -> (Id, Vec<Id>) {
+        if !cx.is_partial() {
+            let pointers = cx.pointers();
             let successors = pointers.successors(limit::SUCCESSORS_MAX);
             return (pointers.predecessor(), successors);
         }
-        let ring = &self.routing.ring;
+        let ring = &self.ring;
         let successors = match ring.successors() {
-            [] => vec![self.cx.me],
+            [] => vec![cx.me],
             some => some.to_vec(),
         };
-        (ring.predecessor().unwrap_or(self.cx.me), successors)
+        (ring.predecessor().unwrap_or(cx.me), successors)
     }
 
     /// Starts a lookup of the successor or predecessor of an id or key.
     pub(in crate::board) fn look_up(
         &mut self,
+        cx: &Context,
         call: CallId,
         target: Target,
         successor: bool,
     ) -> Result<Option<Reply>, CallError> {
-        self.cx.check_ring()?;
+        cx.check_ring()?;
         let (point, key) = match target {
             Target::Id(id) => (id, None),
             Target::Key(key) => (key.point(), Some(key)),
         };
-        let purpose = LookupPurpose::Client {
-            call,
-            key,
-            successor,
-        };
-        self.start_lookup(point, purpose)?;
+        let query = Query::Neighbour { key, successor };
+        self.start_lookup(point, LookupPurpose::Call(call, query))?;
         Ok(None)
     }
 
     fn start_lookup(&mut self, point: Id, purpose: LookupPurpose) -> Result<(), CallError> {
         let number = self
-            .routing
             .ring
             .find(point)
             .ok_or(Unavailability::NoSuccessorYet)?;
-        self.routing.lookups.insert(number, purpose);
+        self.lookups.insert(number, purpose);
         Ok(())
     }
 
@@ -391,43 +298,33 @@ impl Board {
         self.start_lookup(key.point(), purpose).is_ok()
     }
 
-    fn on_lookup_done(&mut self, number: u64, found: Option<Found>) {
-        let Some(purpose) = self.routing.lookups.remove(&number) else {
-            return;
+    fn answer_lookup(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+        query: Query,
+        found: Option<Found>,
+    ) {
+        let result = match (query, found) {
+            (_, None) => Err(Unavailability::LookupFailed.into()),
+            (Query::Finger { index, start }, Some(found)) => {
+                let node = self.pointer_ref(cx, &found.owner);
+                Ok(Reply::FingerFixed(Finger { index, start, node }))
+            }
+            (Query::Neighbour { key, successor }, Some(found)) => {
+                Ok(self.lookup_reply(cx, key, successor, found))
+            }
         };
-        match (purpose, found) {
-            (LookupPurpose::Operation(operation), found) => {
-                self.bucket.on_primary_found(
-                    &mut self.cx,
-                    operation,
-                    found.map(|found| found.owner),
-                );
-            }
-            (LookupPurpose::Client { call, .. } | LookupPurpose::Finger { call, .. }, None) => {
-                self.cx
-                    .out
-                    .answer(call, Err(Unavailability::LookupFailed.into()));
-            }
-            (LookupPurpose::Finger { call, index, start }, Some(found)) => {
-                let node = self.pointer_ref(&found.owner);
-                let finger = Finger { index, start, node };
-                self.cx.out.answer(call, Ok(Reply::FingerFixed(finger)));
-            }
-            (
-                LookupPurpose::Client {
-                    call,
-                    key,
-                    successor,
-                },
-                Some(found),
-            ) => {
-                let reply = self.lookup_reply(key, successor, found);
-                self.cx.out.answer(call, Ok(reply));
-            }
-        }
+        cx.out.answer(call, result);
     }
 
-    fn lookup_reply(&mut self, key: Option<Key>, successor: bool, found: Found) -> Reply {
+    fn lookup_reply(
+        &mut self,
+        cx: &mut Context,
+        key: Option<Key>,
+        successor: bool,
+        found: Found,
+    ) -> Reply {
         let before = found.path.iter().rev().find(|id| **id != found.owner);
         let node = match successor {
             true => found.owner,
@@ -436,17 +333,17 @@ impl Board {
                 .copied()
                 .unwrap_or(found.owner),
         };
-        let copies = match (key, self.cx.view()) {
+        let copies = match (key, cx.view()) {
             (None, _) => Vec::new(),
-            (Some(key), Some(view)) if view.is_known_to(&self.cx.me, &key.point()) => {
+            (Some(key), Some(view)) if view.is_known_to(&cx.me, &key.point()) => {
                 view.copy_sets(&key.point()).target().to_vec()
             }
             // Only the primary's neighbourhood knows the other replicas.
             (Some(_), _) => vec![found.owner],
         };
-        let copies = copies.iter().map(|id| self.pointer_ref(id)).collect();
+        let copies = copies.iter().map(|id| self.pointer_ref(cx, id)).collect();
         Reply::Lookup {
-            node: self.pointer_ref(&node),
+            node: self.pointer_ref(cx, &node),
             hops: found.hops(),
             path: found.path,
             copies,
@@ -456,37 +353,43 @@ impl Board {
     /// Runs one stabilisation round, and answers the call when it ends.
     pub(in crate::board) fn stabilize_partial(
         &mut self,
+        cx: &mut Context,
         call: CallId,
     ) -> Result<Option<Reply>, CallError> {
-        self.cx.check_ring()?;
-        let before = self.own_pointers().1;
-        self.routing.rounds.push((call, before));
-        self.routing.ring.handle_tick();
+        cx.check_ring()?;
+        let before = self.own_pointers(cx).1;
+        self.rounds.push((call, before));
+        self.ring.handle_tick();
         Ok(None)
     }
 
-    fn end_rounds(&mut self) {
-        let (_, successors) = self.own_pointers();
-        for (call, before) in std::mem::take(&mut self.routing.rounds) {
+    fn end_rounds(&mut self, cx: &mut Context) {
+        let (_, successors) = self.own_pointers(cx);
+        for (call, before) in std::mem::take(&mut self.rounds) {
             let reply = Reply::Stabilized {
-                successors: successors.iter().map(|id| self.pointer_ref(id)).collect(),
+                successors: successors
+                    .iter()
+                    .map(|id| self.pointer_ref(cx, id))
+                    .collect(),
                 changed: before != successors,
             };
-            self.cx.out.answer(call, Ok(reply));
+            cx.out.answer(call, Ok(reply));
         }
     }
 
     /// Refreshes the next row of the finger table by a lookup.
     pub(in crate::board) fn fix_finger_partial(
         &mut self,
+        cx: &Context,
         call: CallId,
     ) -> Result<Option<Reply>, CallError> {
-        self.cx.check_ring()?;
+        cx.check_ring()?;
         let index = self.finger_next % Id::BITS;
         self.finger_next = (index + 1) % Id::BITS;
-        let start = self.cx.me.plus_power_of_two(index);
-        self.start_lookup(start, LookupPurpose::Finger { call, index, start })?;
-        self.routing.ring.fix_finger();
+        let start = cx.me.plus_power_of_two(index);
+        let query = Query::Finger { index, start };
+        self.start_lookup(start, LookupPurpose::Call(call, query))?;
+        self.ring.fix_finger();
         Ok(None)
     }
 }

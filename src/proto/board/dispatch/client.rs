@@ -1,10 +1,10 @@
 //! Dispatches each client call to the part that handles it.
 
 use super::own::{reads_history_record, uses_own_keys};
-use crate::board::Board;
 use crate::board::bucket::{Form, check_mutation};
 use crate::board::context::CallPurpose;
 use crate::board::trust::rotation::Absence;
+use crate::board::{Board, chord};
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::strong::etcd::EtcdCall;
@@ -102,20 +102,22 @@ impl Board {
             Call::ScanRecords(page) => self.scan(id, page, Form::Stored),
             Call::Mutate { .. } => self.call_mutate(id, call),
             Call::FindSuccessor(Some(target)) if self.cx.is_partial() => {
-                self.look_up(id, target, true)
+                self.chord.look_up(&self.cx, id, target, true)
             }
             Call::FindPredecessor(Some(target)) if self.cx.is_partial() => {
-                self.look_up(id, target, false)
+                self.chord.look_up(&self.cx, id, target, false)
             }
-            Call::Stabilize if self.cx.is_partial() => self.stabilize_partial(id),
-            Call::FixFingers if self.cx.is_partial() => self.fix_finger_partial(id),
-            Call::FindSuccessor(target) => self.find(target, true).map(Some),
-            Call::FindPredecessor(target) => self.find(target, false).map(Some),
-            Call::Fingers => self.fingers().map(Some),
-            Call::Stabilize => self.stabilize().map(Some),
-            Call::InitFingers => self.init_fingers().map(Some),
-            Call::FixFingers => self.fix_fingers().map(Some),
-            Call::Notify { node } => self.handle_notify(node).map(Some),
+            Call::Stabilize if self.cx.is_partial() => {
+                self.chord.stabilize_partial(&mut self.cx, id)
+            }
+            Call::FixFingers if self.cx.is_partial() => self.chord.fix_finger_partial(&self.cx, id),
+            Call::FindSuccessor(target) => self.chord.find(&mut self.cx, target, true).map(Some),
+            Call::FindPredecessor(target) => self.chord.find(&mut self.cx, target, false).map(Some),
+            Call::Fingers => self.chord.fingers(&mut self.cx).map(Some),
+            Call::Stabilize => chord::stabilize(&mut self.cx).map(Some),
+            Call::InitFingers => self.chord.init_fingers(&mut self.cx).map(Some),
+            Call::FixFingers => self.chord.fix_fingers(&mut self.cx).map(Some),
+            Call::Notify { node } => self.chord.handle_notify(&mut self.cx, node).map(Some),
             Call::Leave(LeaveMode::Orderly) => self.member.leave(&mut self.cx, Some(id)),
             Call::Leave(LeaveMode::Immediate) => {
                 self.member.leave_immediately(&mut self.cx).map(Some)

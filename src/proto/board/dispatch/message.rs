@@ -245,8 +245,14 @@ impl Board {
                 let reason = Unavailability::NoAnswer(from);
                 self.cx.out.answer(call, Err(reason.into()));
             }
-            (CallPurpose::Walk { scan }, reply) => self.on_walk_reply(from, scan, reply),
-            (CallPurpose::Pointers(query), reply) => self.on_pointer_reply(query, reply),
+            (CallPurpose::Walk { scan }, reply) => {
+                if let Some(output) = self.chord.on_walk_reply(&mut self.cx, from, scan, reply) {
+                    self.handle_chord_output(output);
+                }
+            }
+            (CallPurpose::Pointers(query), reply) => {
+                self.chord.on_pointer_reply(&self.cx, query, reply)
+            }
             (CallPurpose::Delegate(operation), reply) => {
                 self.bucket
                     .on_delegated_reply(&mut self.cx, operation, reply)
@@ -334,9 +340,9 @@ impl Board {
                     .handle_forwarded(&mut self.cx, from, call, request);
                 return;
             }
-            RingCall::Ask { cluster, request } => {
-                self.handle_pointer_request(&from, cluster, request)
-            }
+            RingCall::Ask { cluster, request } => self
+                .chord
+                .handle_pointer_request(&self.cx, &from, cluster, request),
             RingCall::Count { cluster } => self.member.handle_census_request(&self.cx, cluster),
             RingCall::Operate(operate) => {
                 match self
@@ -360,17 +366,14 @@ impl Board {
         membership: (u32, Option<ClusterId>),
         diskless: bool,
     ) -> RingReply {
-        let nearer = self.nearer_to(&from);
+        let nearer = self.chord.nearer_to(&self.cx, &from);
         let member = &mut self.member;
         member.admit(&mut self.cx, from, membership, diskless, nearer)
     }
 
     /// Returns the best known address of a board.
     pub(in crate::board) fn endpoint_of(&self, id: &Id) -> Option<SocketAddr> {
-        let contact = self.cx.roster_contact(id);
-        let announced = contact
-            .or_else(|| self.routing.contact(id))
-            .map(|contact| contact.endpoint);
+        let announced = self.chord.contact(&self.cx, id).map(|it| it.endpoint);
         let hinted = self.member.membership.hinted(id);
         let announced = announced.filter(|endpoint| hinted.is_none() || is_routable(endpoint));
         announced
@@ -419,7 +422,7 @@ impl Board {
         request: bytes::Bytes,
     ) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
-        let beyond = self.cx.is_partial() && self.routing.contact(&dest).is_some();
+        let beyond = self.cx.is_partial() && self.chord.has_learnt(&dest);
         if !self.cx.is_member(&dest) && !beyond {
             return Err(CallError::UnknownNode(dest));
         }

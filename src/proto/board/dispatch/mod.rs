@@ -6,6 +6,7 @@ mod message;
 mod notice;
 mod output;
 mod own;
+mod ring;
 mod storage;
 mod survivor;
 mod timer;

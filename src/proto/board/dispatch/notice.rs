@@ -110,7 +110,7 @@ impl Board {
             Notice::LoneChanged => self.strong.handle_membership_change(&mut self.cx),
             Notice::Pair => self.pair.advance(&mut self.cx),
             Notice::LookUp { operation, key } => {
-                if !self.look_up_coordinator(operation, &key) {
+                if !self.chord.look_up_coordinator(operation, &key) {
                     self.bucket.retry_lookup(&mut self.cx, operation);
                 }
             }
@@ -144,7 +144,7 @@ impl Board {
             Notice::OtherRing(id, ring) => self.compare_weights(id, ring, None),
             Notice::RingChanged { has_parted: true } => self.program.keep_revocations(&mut self.cx),
             Notice::RingChanged { .. } => self.program.prepare_for_ring(&mut self.cx),
-            Notice::ContactLearnt(contact) => self.routing.learn(*contact),
+            Notice::ContactLearnt(contact) => self.chord.learn(*contact),
             Notice::PeerOnline(id) => {
                 self.pair.on_reachable(&mut self.cx, &id);
                 self.strong.handle_membership_change(&mut self.cx);
@@ -152,31 +152,31 @@ impl Board {
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::PeerOnline);
                 self.member.remove_former_identities(&mut self.cx);
-                self.routing.note_alive(id)
+                self.chord.note_alive(id)
             }
             Notice::RingFounded => {
                 // A store that another board wrote holds the strong keys of another ring.
                 self.strong.handle_membership_change(&mut self.cx);
-                self.found_ring();
+                self.chord.found_ring(&mut self.cx);
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
             Notice::RingResumed => {
                 self.drop_uncompared_links(None);
-                self.resume_ring();
+                self.chord.resume_ring(&mut self.cx);
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
             Notice::RingEntered { sponsor, anew } => {
                 self.drop_uncompared_links(Some(sponsor));
-                self.join_ring_at(sponsor, anew);
+                self.chord.join_ring_at(&mut self.cx, sponsor, anew);
             }
             Notice::RingLeft { orderly } => {
                 self.strong.handle_left(&mut self.cx);
-                self.routing.leave(orderly)
+                self.chord.leave(orderly)
             }
             Notice::JoinDone(call) => {
-                let reply = self.joined_reply();
+                let reply = self.chord.joined_reply(&mut self.cx);
                 self.cx.out.answer(call, Ok(reply));
             }
             Notice::LeaveStarted => self.integrity.check_receivers(&mut self.cx),

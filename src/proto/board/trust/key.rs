@@ -227,8 +227,7 @@ impl Board {
     }
 
     fn party(&self, id: &Id) -> Option<Party> {
-        let known = self.cx.roster_contact(id);
-        let contact = known.or_else(|| self.routing.contact(id))?;
+        let contact = self.chord.contact(&self.cx, id)?;
         Some(Party {
             id: *id,
             life: contact.life,
