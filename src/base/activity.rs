@@ -1,5 +1,5 @@
 //! The service state of a board, and the boards that its ring has excluded.
-//! `proto/board/activity` computes them.
+//! `proto/board/dispatch/activity` computes them.
 
 use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;

@@ -1,6 +1,6 @@
 //! Reports about boards that use this cluster name but are not members of this ring.
 //!
-//! They come from hellos that are not authenticated. `proto/board/outsider` collects them.
+//! They come from hellos that are not authenticated. `proto/board/trust/outsider` collects them.
 
 use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;

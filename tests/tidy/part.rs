@@ -1,7 +1,8 @@
 //! Rules for the parts of the board: a part owns its state, imports no other part, and adds no
 //! method to `Board`.
 //!
-//! A part is a folder of `src/proto/board`, or `call.rs`. All parts share the context.
+//! A part is a folder of `src/proto/board`, or one of [`SINGLE_FILE_PARTS`]. All parts share the
+//! context, and `dispatch` connects them.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +14,14 @@ use crate::rule::finding;
 const BOARD: [&str; 2] = ["proto", "board"];
 /// The folder of the context, which is passed to every part and is not a part itself.
 const SHARED: &str = "context";
-/// The one part that is a single file.
-const SINGLE_FILE_PART: &str = "call";
-/// The largest share of all method lines that may be in `impl Board`, in percent.
-const OWN_PERCENT_MAX: usize = 40;
+/// The folder that connects the parts, and is not a part itself.
+const DISPATCH: &str = "dispatch";
+/// The modules that may implement `Board`, beside its own.
+const IMPLEMENTERS: [&str; 2] = [DISPATCH, "overview"];
+const SINGLE_FILE_PARTS: [&str; 2] = ["call", "uplink"];
+/// The one import between parts: the decisions of `trust` are about links.
+const ALLOWED_IMPORT: (&str, &str) = ("trust", "link");
+const BOARD_METHODS_MAX: usize = 150;
 /// The part for strong keys, whose type `Strong` only connects its components.
 const STRONG: [&str; 3] = ["proto", "board", "strong"];
 /// The modules of that part that own their state, and so add no methods to `Strong`.
@@ -38,32 +43,33 @@ pub fn parts(sources: &[Source]) -> Vec<String> {
     };
     let mut parts: BTreeSet<String> = files.iter().filter_map(folder).collect();
     parts.remove(SHARED);
-    parts.insert(SINGLE_FILE_PART.to_owned());
+    parts.remove(DISPATCH);
+    parts.extend(SINGLE_FILE_PARTS.map(str::to_owned));
     let mut findings = Vec::new();
-    let (mut own, mut all) = (0, 0);
+    let mut method_count = 0;
     for source in files {
         let module = source.module();
-        let part = module.get(BOARD.len()).filter(|name| parts.contains(*name));
-        for (name, lines, line) in impls(source) {
-            all += lines;
-            own += if name == "Board" { lines } else { 0 };
-            if let Some(part) = part.filter(|_| name == "Board") {
+        let child = module.get(BOARD.len());
+        for (_, lines, first) in impls(source).into_iter().filter(|it| it.0 == "Board") {
+            let is_inside =
+                |at: &usize| (first..=first + lines).contains(&lexer::line(&source.code, *at));
+            method_count += lexer::words(&source.code, "fn").filter(is_inside).count();
+            if let Some(name) = child.filter(|name| !IMPLEMENTERS.contains(&name.as_str())) {
                 findings.push(finding(
                     source,
-                    line,
-                    format!("{part} adds methods to the board"),
+                    first,
+                    format!("{name} adds methods to the board"),
                 ));
             }
         }
-        if let Some(part) = part {
+        if let Some(part) = child.filter(|name| parts.contains(*name)) {
             findings.extend(imports_of_other_parts(source, part, &parts));
         }
     }
-    if own * 100 > all * OWN_PERCENT_MAX {
-        let share = own * 100 / all;
+    if method_count > BOARD_METHODS_MAX {
         findings.push(format!(
-            "src/proto/board: {share} % of its methods' lines are on Board; at most \
-             {OWN_PERCENT_MAX} %: give them to a part"
+            "src/proto/board: Board has {method_count} methods; at most {BOARD_METHODS_MAX}: give \
+             them to a part"
         ));
     }
     findings
@@ -126,7 +132,7 @@ fn impls(source: &Source) -> Vec<(String, usize, usize)> {
     found
 }
 
-/// Finds a part's imports of other parts.
+/// Finds a part's imports of other parts, of `dispatch` and of `Board`.
 fn imports_of_other_parts(source: &Source, part: &str, parts: &BTreeSet<String>) -> Vec<String> {
     let module = source.module();
     let mut findings = Vec::new();
@@ -137,7 +143,9 @@ fn imports_of_other_parts(source: &Source, part: &str, parts: &BTreeSet<String>)
         };
         let named = path.strip_prefix(&BOARD.map(str::to_owned)[..]);
         let other = named.and_then(|rest| rest.first());
-        let other = other.filter(|name| *name != part && parts.contains(*name));
+        let is_foreign = |name: &str| parts.contains(name) || [DISPATCH, "Board"].contains(&name);
+        let is_allowed = |name: &str| name == part || (part, name) == ALLOWED_IMPORT;
+        let other = other.filter(|name| is_foreign(name) && !is_allowed(name));
         if let Some(other) = other.filter(|_| !source.is_test(offset)) {
             let line = lexer::line(&source.code, offset);
             findings.push(finding(

@@ -344,14 +344,27 @@ fn parts_of_the_board_own_their_state_and_import_no_other() {
         &[proto, board, call, two, one("impl Board {\n fn f() {}\n}")],
         "one adds methods to the board",
     );
-    let large = (
-        "proto/board/mod.rs",
-        "mod call; mod one; mod two;\nimpl Board {\n\n\n\n\n}",
-    );
     assert_found(
-        &[proto, large, call, two, one("")],
-        "% of its methods' lines are on Board",
+        &[proto, board, call, two, one("use super::Board;")],
+        "one does not know Board",
     );
+}
+
+#[test]
+fn only_dispatch_implements_the_board_and_with_few_methods() {
+    const ON_BOARD: &str = "impl Board {\n fn f() {}\n}";
+    let files = |dispatch, loose| {
+        [
+            ("proto/mod.rs", "mod board;"),
+            ("proto/board/mod.rs", "mod dispatch; mod loose;"),
+            ("proto/board/dispatch/mod.rs", dispatch),
+            ("proto/board/loose.rs", loose),
+        ]
+    };
+    assert_clean(&files(ON_BOARD, ""));
+    assert_found(&files("", ON_BOARD), "loose adds methods to the board");
+    let many = format!("impl Board {{\n{}}}", " fn f() {}\n".repeat(151));
+    assert_found(&files(&many, ""), "Board has 151 methods");
 }
 
 #[test]

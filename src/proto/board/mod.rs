@@ -11,29 +11,25 @@
 //! | Part | Owns |
 //! |---|---|
 //! | `link` | streams to other boards, their send queues, and the routes to those boards |
+//! | `trust` | the cluster keys, the signer, the owner's credential, and who is admitted |
 //! | `call` | requests to other boards that await a reply |
 //! | `member` | founding, joining, merging, leaving, and roster gossip |
+//! | `chord` | the ring pointers, and lookups |
 //! | `bucket` | operations on keys, and requests to this board's replica |
 //! | `repair` | handoff, anti-entropy, tombstone collection |
 //! | `integrity` | records that were set aside, disk probes, the scrub, the evidence of health |
 //! | `pair` | the mandate with which one board of two serves the files alone |
+//! | `uplink` | the probes that tell a lost connection from lost peers |
 //! | `strong` | strong keys: the voters, and client requests |
 //! | `file` | the raise, and the freeing of unused blocks of files |
 //! | `program` | the owner's definitions, replicated to every board |
 //! | `schedule` | timers and triggers: which board runs them, and when |
 //!
-//! A part never calls another part. It reads shared state from the `context::Context` and queues
-//! a `context::Notice` for the others. The files next to the parts implement `Board` itself.
-//! `client`, `own`, `survivor` and `storage` dispatch calls and store results, and `message` and
-//! `notice` do so for peer messages and notices, and `timer` for expired timers.
-//! `hello` runs the link handshake, and `identity` handles a cloned SD card. `key`, `code`,
-//! `rotation`, `owner`, `privacy`, `fingerprint` and `waiting` manage the cluster keys, pairing and
-//! access. `exclusion` handles former boards, and `activity` says what this board does now.
-//! `uplink` tells a lost connection from lost peers.
-//! `weight` decides which of two rings stays, `outsider` handles rings that stay apart, and
-//! `release` boards that are too old. `routing`, `pointers` and `walk` maintain the ring pointers.
-//! `overview` builds the status report, and `outbox` holds the output queues, which `output`
-//! drains.
+//! A part never calls another part, except that `trust` works on the links. A part reads shared
+//! state from the `context::Context` and queues a `context::Notice` for the others. If another part
+//! must act before the step goes on, it returns a value that says so. Only this file, `dispatch`
+//! and `overview`, which builds the status report, implement `Board` itself. `outbox` holds the
+//! output queues.
 //!
 //! A board starts with [`Board::new`], followed by [`Board::handle_opened`] with the stored state.
 //! With a stored roster it resumes its membership at once and reconnects to the other members.
@@ -58,16 +54,15 @@ mod file;
 mod integrity;
 mod link;
 mod member;
+mod outbox;
+mod overview;
 mod pair;
 mod program;
 mod repair;
 mod schedule;
 mod strong;
-mod trust;
-
-mod outbox;
-mod overview;
 mod tag;
+mod trust;
 mod uplink;
 
 #[cfg(test)]
@@ -91,15 +86,11 @@ pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Rout
 pub use self::strong::DryRun;
 pub use self::strong::stored_strong_keys;
 use crate::clock::hybrid::Hybrid;
-use crate::fingerprint::Fingerprint;
-use crate::keyring::Keys;
 use crate::roster::{Roster, RosterError};
-use crate::session::datagram::{Datagrams, Party};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::{Hint, HintKind};
 use roundel_base::id::Id;
 use roundel_base::integrity::META_LINEAGE;
-use roundel_base::owner::Credential;
 use roundel_base::pair::META_OTHERS_LOST;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt};
@@ -118,25 +109,8 @@ const SYNC_DELAY: Duration = Duration::from_secs(10);
 /// The state machine of one board. It performs no I/O itself.
 pub struct Board {
     cx: Context,
-    signer: Box<dyn Signer>,
     links: link::Links,
-    keys: Keys,
-    /// The newest credential of the owner that this board knows.
-    owner: Option<Credential>,
-    key_store: trust::key::KeyStore,
-    identity: trust::identity::Identity,
-    waiting: trust::waiting::Waiting,
-    weights: member::weight::Weights,
-    outsiders: trust::outsider::OutsiderState,
-    exclusions: trust::exclusion::Exclusions,
-    reset: trust::reset::Reset,
-    separation: trust::separation::Separation,
-    privacy: trust::privacy::PrivacySync,
-    rotation: Option<trust::rotation::Rotation>,
-    join_code: trust::code::CodeJoin,
-    fingerprint: Fingerprint,
-    fingerprint_basis: Option<trust::fingerprint::Basis>,
-    datagrams: Datagrams,
+    trust: trust::Trust,
     calls: call::Calls,
     member: member::Member,
     bucket: bucket::Bucket,
@@ -161,33 +135,12 @@ impl Board {
     pub fn new(mut settings: Settings, signer: Box<dyn Signer>, now: Now, mut rng: Rng) -> Self {
         let me = signer.id();
         let origin = std::mem::take(&mut settings.keys);
-        let party = Party {
-            id: me,
-            life: settings.life,
-        };
         let detector_seed: [u8; 32] = rng.random();
-        let mut keys = Keys::new(origin, now.time, [rng.random(), rng.random()]);
-        keys.finish_interrupted(now.time);
-        keys.sign(signer.as_ref());
+        let (life, time) = (settings.life, now.time);
+        let trust = trust::Trust::new(signer, origin, life, time, &mut rng, detector_seed);
         Board {
             cx: Context::new(settings, me, now, rng, detector_seed),
-            signer,
-            owner: None,
-            privacy: trust::privacy::PrivacySync::new(keys.privacy()),
-            keys,
-            key_store: trust::key::KeyStore::default(),
-            identity: trust::identity::Identity::default(),
-            waiting: trust::waiting::Waiting::default(),
-            weights: member::weight::Weights::default(),
-            outsiders: trust::outsider::OutsiderState::default(),
-            exclusions: trust::exclusion::Exclusions::default(),
-            reset: trust::reset::Reset::default(),
-            separation: trust::separation::Separation::default(),
-            rotation: None,
-            join_code: trust::code::CodeJoin::default(),
-            fingerprint: Fingerprint::new(me, roundel_base::rng::seeded(detector_seed, 2)),
-            fingerprint_basis: None,
-            datagrams: Datagrams::new(party),
+            trust,
             links: link::Links::default(),
             calls: call::Calls::default(),
             member: member::Member::default(),
@@ -211,6 +164,14 @@ impl Board {
     #[must_use]
     pub fn with_aes_instructions(mut self, has_them: bool) -> Self {
         self.cx.has_aes_instructions = has_them;
+        self
+    }
+
+    /// Sets a digest of the hardware on which this board runs, which tells an SD card from its
+    /// clone.
+    #[must_use]
+    pub fn with_hardware(mut self, hardware: Id) -> Self {
+        self.trust.set_hardware(hardware);
         self
     }
 
@@ -239,16 +200,16 @@ impl Board {
         self.cx.now = now;
         high_water.inspect(|it| self.cx.clock = Hybrid::restored(*it));
         let mut metas: BTreeMap<String, Bytes> = metas.into_iter().collect();
-        self.open_exclusions(&metas);
-        self.open_former_ring(&metas);
-        self.open_separation(&metas);
-        let former = self.open_identity(&mut metas);
+        self.member.membership.wants_own_ring = self.trust.open_exclusions(&mut self.cx, &metas);
+        self.trust.open_former_ring(&self.cx, &metas);
+        self.trust.open_separation(&metas);
+        let former = self.trust.open_identity(&mut self.cx, &mut metas);
         let damage = metas.remove(META_DAMAGE);
         let had_others = metas.remove(META_OTHERS).is_some();
         self.member.membership.had_others = had_others;
         self.member.membership.has_new_disk = metas.contains_key(META_OTHERS_LOST);
         if metas.contains_key(META_RAISED) {
-            self.keys.suspend_pairing(self.awaits_file_search);
+            self.trust.suspend_pairing(self.awaits_file_search);
             self.cx.files.has_history = metas.contains_key(META_HISTORY);
             self.files.restore(&mut self.cx, metas.get(META_AWAITED));
         }
@@ -287,17 +248,27 @@ impl Board {
                     self.cx.roster = None;
                 }
                 self.member.begin(&mut self.cx, roster, damage);
-                former.inspect(|id| self.take_over_own_store(*id));
+                if let Some(former) = former {
+                    let confirmed = self.integrity.confirmed_until(&self.cx, former);
+                    self.member.prepare_takeover();
+                    self.trust
+                        .take_over_own_store(&mut self.cx, former, confirmed);
+                }
             }
             Err(error) => self.cx.phase = Phase::Failed(error.to_string()),
         }
         self.files
-            .on_roster_changed(&mut self.cx, self.keys.revoked());
+            .on_roster_changed(&mut self.cx, self.trust.keys().revoked());
         self.pair.advance(&mut self.cx);
         self.keys_changed_quietly();
         self.cx.arm(now.time + link::SWEEP_PERIOD, Timer::LinkIdle);
         self.cx.arm(now.time + SYNC_DELAY, Timer::AntiEntropy);
         self.settle();
+    }
+
+    /// Records that the running image is no longer on trial, so that the board may be raised.
+    pub fn handle_trial_end(&mut self) {
+        self.cx.is_on_trial = false;
     }
 
     /// Records that the store cannot be opened. Calls and the status then report `reason`.
@@ -308,7 +279,7 @@ impl Board {
     /// Handles an unverified hint from discovery about another board.
     pub fn handle_hint(&mut self, now: Now, hint: &Hint) {
         self.cx.now = now;
-        self.note_former_board(&hint.node);
+        self.trust.note_former_board(&mut self.cx, &hint.node);
         let is_ours = hint.cluster == self.cx.settings.cluster_name;
         if !is_ours || hint.kind == HintKind::ByeBye || self.cx.phase == Phase::Departed {
             return;
@@ -323,18 +294,18 @@ impl Board {
             // A link-local address is useless without the interface that it belongs to.
             return;
         }
-        if self.should_ignore_hint(hint) {
-            self.probe_outsider(hint);
+        if self.trust.should_ignore_hint(&mut self.cx, hint) {
+            self.trust
+                .probe_outsider(&mut self.cx, &mut self.links, hint);
         } else if hint.node == self.cx.me {
             if hint.endpoint != self.cx.settings.endpoint {
                 self.links.open_link(&mut self.cx, hint.endpoint, None);
             }
         } else {
-            let member = &mut self.member;
-            member.note_hint(now, hint.node, hint.endpoint);
-            self.note_code_candidate(hint.node);
-            let member = &mut self.member;
-            member.follow_hint(&mut self.cx, hint.node);
+            self.member.note_hint(now, hint.node, hint.endpoint);
+            let hinted = self.member.membership.hinted(&hint.node);
+            self.trust.note_code_candidate(&self.cx, hint.node, hinted);
+            self.member.follow_hint(&mut self.cx, hint.node);
         }
         self.settle();
     }
@@ -350,7 +321,8 @@ impl Board {
     /// from a known member with a valid tag are accepted; all others are dropped.
     pub fn handle_datagram(&mut self, now: Now, bytes: &[u8]) {
         self.cx.now = now;
-        match self.open_datagram(bytes) {
+        let life_of = |cx: &Context, id: &Id| Some(self.chord.contact(cx, id)?.life);
+        match self.trust.open_datagram(&mut self.cx, bytes, life_of) {
             Some((
                 peer,
                 Message::Swim {
@@ -382,7 +354,7 @@ impl Board {
                     .handle_suspicion(now.time, &from, &suspicion);
             }
             Some((from, Message::Mark(note))) if self.cx.phase == Phase::Joined => {
-                self.fingerprint.handle_note(now.time, &from, &note);
+                self.trust.handle_mark(&self.cx, &from, &note);
             }
             _ => self.cx.counters.count("datagrams_dropped"),
         }
@@ -469,8 +441,8 @@ impl Board {
             while let Some(output) = self.chord.poll(&mut self.cx) {
                 self.handle_chord_output(output);
             }
-            self.settle_fingerprint();
-            self.settle_former_ring();
+            self.trust.settle_fingerprint(&mut self.cx);
+            self.trust.settle_former_ring(&mut self.cx);
             self.bucket.answer_delegated(&mut self.cx);
             self.bucket.finish_background(&mut self.cx);
             self.bucket.finish_mutations(&mut self.cx);

@@ -1,10 +1,12 @@
 //! The board's status report: members, health and counters.
 
-use super::{Board, Phase};
+use super::{Board, Phase, trust};
 use crate::consensus::Log;
 use crate::consensus::state::State;
+use crate::keyring::Keys;
 use roundel_base::call::{EVERY_ITEM, Health, MemberView, NodeState, Overview, Reply, Risk};
 use roundel_base::health::{self, Disk, Membership, Offline, Outage, Problem};
+use roundel_base::hint::HintMac;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
 
@@ -18,6 +20,16 @@ impl Board {
     /// Returns the time until which calls wait for disks that may have been asleep.
     pub fn disks_awake_at(&self) -> roundel_base::time::Time {
         self.cx.spin_up.awake_at()
+    }
+
+    /// Returns the board's cluster keys.
+    pub fn keys(&self) -> &Keys {
+        self.trust.keys()
+    }
+
+    /// Returns the MAC for this board's discovery announcements, or `None` in an open cluster.
+    pub fn hint_mac(&self) -> Option<HintMac> {
+        self.trust.hint_mac(&self.cx)
     }
 
     /// Returns the address that this board announces.
@@ -48,7 +60,7 @@ impl Board {
             .collect();
         counters.push(("operations_running", self.bucket.operations.count() as u64));
         counters.push(("link_bytes_waiting", self.links.waiting_bytes() as u64));
-        counters.push(("marks_refused", self.fingerprint.refused()));
+        counters.push(("marks_refused", self.trust.refused_mark_count()));
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
@@ -61,14 +73,14 @@ impl Board {
             boot: self.cx.settings.boot,
             uptime: self.cx.now.time.since(self.cx.started),
             members,
-            is_private: self.keys.is_private(),
+            is_private: self.trust.keys().is_private(),
             activity: self.activity(),
             pair: self.cx.pair.state,
             router_misses: self.pair.router_misses(&self.cx),
             uplink: self.uplink.status(self.cx.now.time),
-            admission: self.admission_status(),
-            revoked_count: self.keys.revoked().count(),
-            fingerprint: self.fingerprint_view(),
+            admission: self.trust.admission_status(&self.cx),
+            revoked_count: self.trust.keys().revoked().count(),
+            fingerprint: self.trust.fingerprint_view(&self.cx),
             settled,
             successors,
             predecessor,
@@ -140,7 +152,7 @@ impl Board {
         let now = self.cx.now;
         let (handover_pending, under_replicated) = self.repair.handoff.pending();
         let mut problems = self.phase_problems();
-        problems.extend(self.release_problem());
+        problems.extend(trust::release_problem(&self.cx));
         problems.extend(self.outages(members));
         problems.extend(self.integrity.problems(&self.cx));
         problems.extend(self.replaced(members));
@@ -154,7 +166,7 @@ impl Board {
         problems.extend(refused.map(|reason| Membership::NotAdmitted(reason.to_owned()).into()));
         let roster = self.cx.counters.roster_problem.clone();
         problems.extend(roster.map(|it| Disk::RosterNotSaved(it).into()));
-        let keys = self.key_store.problem().map(ToString::to_string);
+        let keys = self.trust.keyring_problem().map(ToString::to_string);
         problems.extend(keys.map(|it| Disk::KeysNotSaved(it).into()));
         let mut health = Health {
             handover_pending,

@@ -71,7 +71,7 @@ fn greet(world: &mut World, from: usize, versions: &[u8], version: &str) -> Hell
 }
 
 fn too_old(world: &World) -> Option<(Vec<String>, bool)> {
-    match world.board(0).release_problem()? {
+    match super::trust::release_problem(&world.board(0).cx)? {
         Problem::Release(Release::TooOld { boards, has_member }) => {
             Some((boards.iter().map(ToString::to_string).collect(), has_member))
         }

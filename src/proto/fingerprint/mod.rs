@@ -44,7 +44,7 @@
 //!
 //! Equal digits prove that the boards see the same set of identities. They do not prove that nobody
 //! else holds the cluster key, which is why the owner's confirmation rotates it
-//! (`board/rotation.rs`). The protocol does not run in mode `partial`, where no board knows the
+//! (`board/trust/rotation`). The protocol does not run in mode `partial`, where no board knows the
 //! full set, nor with more than [`limit::FINGERPRINT_MEMBERS_MAX`] boards, which nobody would
 //! compare by eye.
 //!

@@ -80,7 +80,7 @@ impl Keys {
         self.weighed_offer(settled, next, None)
     }
 
-    /// Like [`Keys::offer`], with the weight of the key's ring (`board/weight.rs`).
+    /// Like [`Keys::offer`], with the weight of the key's ring (`board/member/weight.rs`).
     pub(crate) fn weighed_offer(
         &self,
         settled: bool,

@@ -1,4 +1,4 @@
-//! Compares the sides of two boards with one ring id (`board/separation`). Both boards compare the
+//! Compares the sides of two boards with one ring id (`board/trust/separation`). Both compare the
 //! same two messages, and so reach the same result.
 
 use roundel_base::id::Id;

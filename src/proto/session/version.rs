@@ -12,7 +12,7 @@ use roundel_wire::peer::Hello;
 pub const PROTOCOL: u8 = 11;
 /// Listed by a board whose processor has AES instructions. Features start at this number.
 pub const FEATURE_AES: u8 = 128;
-/// Listed by a board whose roster has a removal (`board/separation`).
+/// Listed by a board whose roster has a removal (`board/trust/separation`).
 pub(crate) const FEATURE_REMOVALS: u8 = 129;
 
 /// The format of a ring's stores. Two boards link only if both can have the same one.

@@ -22,7 +22,7 @@ pub struct Hello {
     /// The cluster that the sender belongs to, if any.
     pub cluster: Option<Cluster>,
     /// Of two boards with cloned SD cards, the one with the higher number keeps the identity
-    /// (`proto/board/identity`).
+    /// (`proto/board/trust/identity`).
     pub established_ms: u64,
     /// The highest timestamp that the sender has issued or seen. The receiver issues only higher
     /// ones, because after a power cut it may have lost its own timestamps and its clock may not be

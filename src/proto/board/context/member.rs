@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Context, LinkedPeer, Phase};
 use crate::board::outbox::LinkId;
+use crate::migrate::hello::predates_last_release;
 use crate::placement::View;
 use crate::replication::needed;
 use crate::ring::Pointers;
@@ -16,12 +18,17 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::health;
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
+use roundel_base::limit;
 use roundel_base::member::{ClusterId, Contact, Entry, RingMode, Standing};
 use roundel_base::object::extents_of;
 use roundel_base::object::key::is_block;
 use roundel_base::store::{Batch, Change};
+use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::{PlacementDigest, RosterDigest};
+
+/// A board is forgotten when it has sent no hello for this many of discovery's searches.
+const SEARCHES_MISSED_MAX: u32 = 3;
 
 impl Context {
     /// Returns whether a link to the board is up.
@@ -385,7 +392,24 @@ impl Context {
         circle.has_range_within(&offline, copies).then_some(offline)
     }
 
-    /// Returns whether the ring may have another side (`separation`).
+    /// Returns whether a board whose last hello came at this time still counts as running.
+    pub(in crate::board) fn is_recent(&self, at: Time) -> bool {
+        // Discovery searches less often in a large ring.
+        let boards = self.roster.iter().flat_map(|it| it.members()).count();
+        let interval = Duration::from_secs(boards as u64).max(limit::SSDP_SEARCH_INTERVAL_MIN);
+        self.now.time.since(at) < interval * SEARCHES_MISSED_MAX
+    }
+
+    /// Returns whether a member still runs, but is refused. The roster must confirm what its hello
+    /// says, because this stops its removal and rolls an update back.
+    pub(in crate::board) fn runs_too_old(&self, id: &Id) -> bool {
+        let is_running = |at| self.is_online(id) || self.is_recent(at);
+        (self.too_old.iter()).any(|it| it.0 == *id && is_running(it.2))
+            && self.is_member(id)
+            && self.roster_contact(id).is_some_and(predates_last_release)
+    }
+
+    /// Returns whether the ring may have another side (`trust/separation`).
     pub(in crate::board) fn has_removals(&self) -> bool {
         !self.is_partial() && self.roster.as_ref().is_some_and(Roster::has_removals)
     }

@@ -30,14 +30,14 @@ impl Board {
     pub fn front(&self) -> Front {
         match (self.activity(), self.pair.front(&self.cx)) {
             (Activity::Out | Activity::Waits(Wait::Choice), _) => Front::Other,
-            _ if self.defers_to_former_ring() => Front::Other,
+            _ if self.trust.defers_to_former_ring() => Front::Other,
             (Activity::Waits(Wait::Acceptance), Front::Serving) => Front::Yielding,
             (_, elected) => elected,
         }
     }
 
     /// Fails if the activity rules a call out. Otherwise the call's own quorum decides.
-    pub(in crate::board) fn check_activity(&self, call: &Call) -> Result<(), CallError> {
+    pub(super) fn check_activity(&self, call: &Call) -> Result<(), CallError> {
         let reason = match self.refusing() {
             Some(Activity::Out) if !is_allowed_when_out(call) => {
                 "this board was revoked, and serves nothing; use another board of the ring. \
@@ -75,9 +75,9 @@ impl Board {
 
     /// Returns the activity if it refuses calls. Every call asks, so this visits no member.
     fn refusing(&self) -> Option<Activity> {
-        if self.is_out() {
+        if self.trust.is_out() {
             return Some(Activity::Out);
-        } else if self.awaits_choice() {
+        } else if self.trust.awaits_choice(&self.cx) {
             return Some(Activity::Waits(Wait::Choice));
         }
         (self.cx.pair.state == PairState::Comparing).then_some(Activity::Waits(Wait::Comparison))
@@ -85,7 +85,7 @@ impl Board {
 
     fn awaited(&self) -> Option<Wait> {
         let cx = &self.cx;
-        if self.awaits_acceptance() {
+        if self.trust.awaits_acceptance(&self.cx) {
             return Some(Wait::Acceptance);
         } else if cx.phase != Phase::Joined {
             return Some(Wait::Ring);

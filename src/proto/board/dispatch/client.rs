@@ -3,7 +3,7 @@
 use super::own::{reads_history_record, uses_own_keys};
 use crate::board::bucket::{Form, check_mutation};
 use crate::board::context::CallPurpose;
-use crate::board::trust::rotation::Absence;
+use crate::board::trust::Absence;
 use crate::board::{Board, chord};
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
@@ -21,7 +21,7 @@ impl Board {
     }
 
     /// Starts a call, and answers it if it is complete at once.
-    pub(in crate::board) fn run_call(&mut self, id: CallId, call: Call) {
+    pub(super) fn run_call(&mut self, id: CallId, call: Call) {
         let allowed = self.check_activity(&call);
         match allowed.and_then(|()| self.dispatch(id, call)) {
             Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
@@ -59,20 +59,22 @@ impl Board {
             Call::CarryOn => self.pair.carry_on(&mut self.cx).map(|()| Some(Reply::Done)),
             Call::DismissRemarks => self.program.dismiss_remarks(&mut self.cx, id),
             Call::Claims { call, is_strict } => self.call_claims(id, *call, is_strict),
-            Call::RotateNow => self.rotate(id, None, true),
-            Call::ConfirmAll => self.confirm(id, None, Absence::Fail),
+            Call::RotateNow => self.rotate(id, None, true).map(|()| None),
+            Call::ConfirmAll => self.confirm(id, None, Absence::Fail).map(|()| None),
             Call::CloseRing => {
-                self.keys.close();
-                self.answer_when_stored(id);
+                self.trust.close_ring();
+                self.trust.answer_when_stored(&mut self.cx, id);
                 Ok(None)
             }
             Call::ResumePairing => {
-                self.keys.suspend_pairing(false);
+                self.trust.suspend_pairing(false);
                 Ok(Some(Reply::Done))
             }
-            Call::StartNewRing => self.reset(id, false),
-            Call::Excluded => Ok(Some(Reply::Excluded(self.excluded_boards()))),
-            Call::OtherRings => Ok(Some(Reply::OtherRings(self.list_other_rings()))),
+            Call::StartNewRing => self.reset(id, false).map(|()| None),
+            Call::Excluded => Ok(Some(Reply::Excluded(self.trust.excluded_boards(&self.cx)))),
+            Call::OtherRings => Ok(Some(Reply::OtherRings(
+                self.trust.list_other_rings(&self.cx),
+            ))),
             Call::Survey(_)
             | Call::ListAside(_)
             | Call::Audit
@@ -128,19 +130,27 @@ impl Board {
                 Ok(None)
             }
             Call::Forget { id } => self.remove_board(&id).map(Some),
-            Call::KeyState => Ok(Some(self.key_state())),
+            Call::KeyState => Ok(Some(self.trust.key_state(&self.cx))),
             Call::Accept { id } => self.accept(id).map(Some),
-            Call::AskIn => self.request_admission(id),
+            Call::AskIn => self.request_admission(id).map(|()| None),
             Call::Refuse { id } => {
-                self.keys.refuse(id);
-                self.refuse_other_side(&id);
-                Ok(Some(self.key_state()))
+                self.trust.refuse(id);
+                Ok(Some(self.trust.key_state(&self.cx)))
             }
-            Call::MakeCode => self.make_code().map(Some),
-            Call::EnterCode { code } => self.enter_code(id, code),
-            Call::Confirm { seen } => self.confirm(id, seen, Absence::LeaveOut),
-            Call::Rotate { without } => self.rotate(id, without, false),
-            Call::SetPrivate(is_on) => self.set_private(id, is_on),
+            Call::MakeCode => self.trust.make_code(&mut self.cx).map(Some),
+            Call::EnterCode { code } => {
+                self.trust
+                    .enter_code(&mut self.cx, &mut self.links, id, code)
+            }
+            Call::Confirm { seen } => self.confirm(id, seen, Absence::LeaveOut).map(|()| None),
+            Call::Rotate { without } => self.rotate(id, without, false).map(|()| None),
+            Call::SetPrivate(is_on) => {
+                let unlinked = self
+                    .trust
+                    .set_private(&mut self.cx, &mut self.links, id, is_on)?;
+                self.connect(unlinked);
+                Ok(None)
+            }
             Call::Define(changes) => {
                 let defined = self.program.define(&mut self.cx, id, changes);
                 defined.map(|()| None)
@@ -188,7 +198,7 @@ impl Board {
         }
     }
 
-    pub(in crate::board) fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
+    pub(super) fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
         let removed = self.member.remove_board(&mut self.cx, id);
         let was_awaited = self.files.stop_awaiting(&mut self.cx, id);
         let reply = match removed {
@@ -203,7 +213,7 @@ impl Board {
     }
 
     /// Handles a put, get or remove of an ordinary (not strong) key.
-    pub(in crate::board) fn call_ordinary(
+    pub(super) fn call_ordinary(
         &mut self,
         id: CallId,
         call: Call,

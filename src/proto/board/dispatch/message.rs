@@ -25,7 +25,7 @@ fn page(prefix: String, after: Option<Key>, limit: u32) -> PageRequest {
 
 impl Board {
     /// Handles a message from an authenticated peer.
-    pub(in crate::board) fn handle_message(&mut self, from: Id, message: Message) {
+    pub(super) fn handle_message(&mut self, from: Id, message: Message) {
         match message {
             Message::RingCall { call, body } => self.handle_ring_call(from, call, body),
             Message::RingReply { call, body } => {
@@ -77,7 +77,7 @@ impl Board {
             Message::File(message) => self.files.handle(&mut self.cx, from, message),
             Message::Integrity(message) => self.handle_integrity_message(from, message),
             Message::Program(message) => self.handle_program_message(from, message),
-            Message::Code(_) => self.keys.codes.cancel_made(),
+            Message::Code(_) => self.trust.cancel_code(),
             Message::Swim { .. }
             | Message::Suspect(_)
             | Message::Mark(_)
@@ -199,12 +199,12 @@ impl Board {
     }
 
     /// Calls another board. [`Board::on_call_finished`] receives the reply, failure or timeout.
-    pub(in crate::board) fn ring_call(&mut self, to: &Id, body: RingCall, purpose: CallPurpose) {
+    pub(super) fn ring_call(&mut self, to: &Id, body: RingCall, purpose: CallPurpose) {
         self.calls.begin(&mut self.cx, to, body, purpose);
     }
 
     /// Passes the reply to a call, or its absence, to the part that made the call.
-    pub(in crate::board) fn on_call_finished(&mut self, finished: Option<FinishedCall>) {
+    pub(super) fn on_call_finished(&mut self, finished: Option<FinishedCall>) {
         let Some((from, purpose, reply)) = finished else {
             return;
         };
@@ -267,7 +267,7 @@ impl Board {
 
     /// Handles a call from another board.
     // Long function: one arm for each call.
-    pub(in crate::board) fn handle_ring_call(&mut self, from: Id, call: u64, body: RingCall) {
+    pub(super) fn handle_ring_call(&mut self, from: Id, call: u64, body: RingCall) {
         let reply = match body {
             RingCall::Join {
                 generation,
@@ -360,7 +360,7 @@ impl Board {
     }
 
     /// Handles a join request. In mode `partial` it may be redirected to a nearer board.
-    pub(in crate::board) fn admit(
+    pub(super) fn admit(
         &mut self,
         from: Id,
         membership: (u32, Option<ClusterId>),
@@ -372,7 +372,7 @@ impl Board {
     }
 
     /// Returns the best known address of a board.
-    pub(in crate::board) fn endpoint_of(&self, id: &Id) -> Option<SocketAddr> {
+    pub(super) fn endpoint_of(&self, id: &Id) -> Option<SocketAddr> {
         let announced = self.chord.contact(&self.cx, id).map(|it| it.endpoint);
         let hinted = self.member.membership.hinted(id);
         let announced = announced.filter(|endpoint| hinted.is_none() || is_routable(endpoint));
@@ -381,20 +381,22 @@ impl Board {
             .or(hinted)
     }
 
-    /// Opens a link to a member without queuing a message for it.
-    pub(in crate::board) fn connect(&mut self, id: &Id) {
-        if let Some(endpoint) = self.endpoint_of(id) {
-            self.links.open_link(&mut self.cx, endpoint, Some(*id));
+    /// Opens links to members without queuing messages for them.
+    pub(super) fn connect(&mut self, boards: impl IntoIterator<Item = Id>) {
+        for id in boards {
+            if let Some(endpoint) = self.endpoint_of(&id) {
+                self.links.open_link(&mut self.cx, endpoint, Some(id));
+            }
         }
     }
 
     /// Fails everything that waits for an unreachable board.
-    pub(in crate::board) fn on_peer_failed(&mut self, peer: &Id) {
+    pub(super) fn on_peer_failed(&mut self, peer: &Id) {
         self.abort_exchanges(peer, false);
     }
 
     /// Like [`Board::on_peer_failed`], but the reads and writes of clients get a new link.
-    pub(in crate::board) fn on_link_lost(&mut self, peer: &Id) {
+    pub(super) fn on_link_lost(&mut self, peer: &Id) {
         let may_resend = self.cx.phase == Phase::Joined && self.cx.is_online(peer);
         self.abort_exchanges(peer, may_resend);
     }
@@ -415,7 +417,7 @@ impl Board {
     }
 
     /// Forwards a request to another board's service.
-    pub(in crate::board) fn forward(
+    pub(super) fn forward(
         &mut self,
         purpose: CallPurpose,
         dest: Id,

@@ -3,6 +3,7 @@
 use crate::board::Board;
 use crate::board::bucket::Form;
 use crate::board::context::{AsideReason, DataEvent, Notice};
+use crate::board::trust;
 use roundel_base::call::Reply;
 
 impl Board {
@@ -26,7 +27,7 @@ impl Board {
             Notice::LinkLost(id) => self.on_link_lost(&id),
             Notice::ConnectFailed(remote) => self.member.on_connect_failed(&mut self.cx, remote),
             Notice::LinkClosed(id) => {
-                self.on_code_link_closed(id);
+                self.trust.on_code_link_closed(&self.cx, id);
                 self.pair.on_link_closed(&mut self.cx);
             }
             Notice::Reached { id, request } => {
@@ -129,16 +130,19 @@ impl Board {
                 self.strong.handle_membership_change(&mut self.cx);
                 self.program.members_changed(&mut self.cx);
                 self.files
-                    .on_roster_changed(&mut self.cx, self.keys.revoked());
+                    .on_roster_changed(&mut self.cx, self.trust.keys().revoked());
                 self.bucket.retry_operations(&mut self.cx);
                 self.members_changed();
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
             Notice::NeighbourhoodChanged => self.watch_neighbourhood(),
-            Notice::YieldCredential => self.yield_credential(),
+            Notice::YieldCredential => self.trust.yield_credential(&mut self.cx, &mut self.links),
             Notice::GossipWith(id) => {
-                self.gossip_credential(&id);
+                let unlinked = self
+                    .trust
+                    .gossip_credential(&mut self.cx, &mut self.links, &id);
+                self.connect(unlinked);
                 self.program.compare_with(&mut self.cx, &id);
             }
             Notice::OtherRing(id, ring) => self.compare_weights(id, ring, None),
@@ -162,13 +166,13 @@ impl Board {
                     .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
             Notice::RingResumed => {
-                self.drop_uncompared_links(None);
+                trust::drop_uncompared_links(&mut self.cx, &mut self.links, None);
                 self.chord.resume_ring(&mut self.cx);
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
             Notice::RingEntered { sponsor, anew } => {
-                self.drop_uncompared_links(Some(sponsor));
+                trust::drop_uncompared_links(&mut self.cx, &mut self.links, Some(sponsor));
                 self.chord.join_ring_at(&mut self.cx, sponsor, anew);
             }
             Notice::RingLeft { orderly } => {

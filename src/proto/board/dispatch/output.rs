@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::board::{Answer, Board, LinkCommand, Phase, RelayedRequest, Route, Transmit};
+use crate::keyring::StoredKeyring;
 use roundel_base::call::Event;
 use roundel_base::program::Program;
 use roundel_base::program::firing::{Firing, Misfire};
@@ -45,6 +48,29 @@ impl Board {
         Some(next)
     }
 
+    /// Authenticates a frame. Call this at the moment of sending, because a link numbers its frames
+    /// in the order in which they leave. Returns `None` if the link is closed or the receiver could
+    /// not verify the frame.
+    pub fn seal(&mut self, transmit: &Transmit) -> Option<Bytes> {
+        self.seal_owned(transmit.to, transmit.bytes.clone())
+    }
+
+    /// Like [`Board::seal`], without copying the block of a file.
+    pub fn seal_owned(&mut self, to: Route, bytes: Bytes) -> Option<Bytes> {
+        match to {
+            Route::Link(id) => self.links.seal(id, bytes),
+            Route::Datagram(_, id) => {
+                let contact = self.chord.contact(&self.cx, &id)?;
+                self.trust.seal_datagram(contact, &bytes)
+            }
+        }
+    }
+
+    /// Returns new contents for the keyring file. Report the result with [`Board::handle_keyring`].
+    pub fn poll_keyring(&mut self) -> Option<StoredKeyring> {
+        self.trust.poll_keyring(&self.cx)
+    }
+
     /// Returns the next reply to a client call.
     pub fn poll_reply(&mut self) -> Option<Answer> {
         self.cx.out.answers.pop_front()
@@ -82,7 +108,7 @@ impl Board {
         // A board that has left sends no probes.
         let detector = self.cx.detector.poll_timeout();
         let detector = detector.filter(|_| self.cx.phase != Phase::Departed);
-        let fingerprint = self.fingerprint.poll_timeout();
+        let fingerprint = self.trust.poll_timeout();
         let operations = self.bucket.poll_timeout();
         [own, detector, fingerprint, operations]
             .into_iter()

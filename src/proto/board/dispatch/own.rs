@@ -13,7 +13,7 @@ use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::version::{Stamp, Version};
 
 /// Returns whether a call reads or writes own keys.
-pub(in crate::board) fn uses_own_keys(call: &Call) -> bool {
+pub(super) fn uses_own_keys(call: &Call) -> bool {
     match call {
         Call::Put { key, .. } | Call::Get { key, .. } | Call::Remove { key, .. } => key.is_own(),
         Call::ScanItems(page) => page.after.as_ref().is_some_and(Key::is_own),
@@ -24,12 +24,12 @@ pub(in crate::board) fn uses_own_keys(call: &Call) -> bool {
 }
 
 /// Returns whether a get asks the nearest replica about the history of a bucket.
-pub(in crate::board) fn reads_history_record(key: &Key, consistency: Consistency) -> bool {
+pub(super) fn reads_history_record(key: &Key, consistency: Consistency) -> bool {
     consistency == Consistency::One && key::rest(key, history::RECORDS).is_some()
 }
 
 impl Board {
-    pub(in crate::board) fn call_file(
+    pub(super) fn call_file(
         &mut self,
         id: CallId,
         call: FileCall,
@@ -91,7 +91,7 @@ impl Board {
 
     /// Reads a record about the history of a bucket. Such a record is written to all its replicas,
     /// so one that has lost nothing can tell that there is none.
-    pub(in crate::board) fn read_nearest(
+    pub(super) fn read_nearest(
         &mut self,
         id: CallId,
         key: Key,
@@ -113,7 +113,7 @@ impl Board {
     }
 
     /// Answers a read from this board's store. If that has failed, the replicas are asked.
-    pub(in crate::board) fn on_own_record(
+    pub(super) fn on_own_record(
         &mut self,
         id: CallId,
         key: Key,
@@ -138,10 +138,7 @@ impl Board {
 
     /// Answers a call on own keys in a ring that is not raised. It has none, and its boards may not
     /// understand them.
-    pub(in crate::board) fn answer_without_files(
-        &mut self,
-        call: &Call,
-    ) -> Result<Reply, CallError> {
+    pub(super) fn answer_without_files(&mut self, call: &Call) -> Result<Reply, CallError> {
         let cx = &mut self.cx;
         cx.check_ring()?;
         if cx.is_partial() {

@@ -1,7 +1,7 @@
 //! Dispatches the results of loads and stores to the parts that requested them.
 
-use crate::board::Board;
 use crate::board::context::{LoadPurpose, StorePurpose};
+use crate::board::{Board, trust};
 use roundel_base::integrity::DiskEvent;
 use roundel_base::store::{LoadId, Loaded, Outcome, StoreError, StoreId};
 use roundel_base::time::Now;
@@ -158,8 +158,8 @@ impl Board {
             StorePurpose::Lineage(Some(it)) if outcome.is_ok() => {
                 self.member.lineage.on_durable(*it)
             }
-            StorePurpose::Identity(Some(clone)) => self.on_yield_stored(*clone),
-            StorePurpose::Reset => self.on_reset_stored(outcome.is_ok()),
+            StorePurpose::Identity(Some(clone)) => trust::on_yield_stored(&mut self.cx, *clone),
+            StorePurpose::Reset => self.trust.on_reset_stored(&mut self.cx, outcome.is_ok()),
             StorePurpose::Collected
             | StorePurpose::Identity(None)
             | StorePurpose::Lineage(_)

@@ -35,7 +35,7 @@ impl Board {
 
     /// Executes a call on claims or locks: by the voters, or in memory if they have no quorum. A
     /// strict claim is in memory only if no other board can have one.
-    pub(in crate::board) fn call_claims(
+    pub(super) fn call_claims(
         &mut self,
         id: CallId,
         call: StrongCall,

@@ -11,7 +11,7 @@ impl Board {
         if self.cx.phase != Phase::Departed {
             self.cx.detector.handle_timeout(now.time);
         }
-        self.fingerprint.handle_timeout(now.time);
+        self.trust.handle_timeout(now.time);
         while let Some(&(at, timer)) = self.cx.timers.first() {
             if at > now.time {
                 break;
@@ -50,14 +50,18 @@ impl Board {
                 Timer::Comparison(operation) => {
                     self.repair.on_comparison_timer(&mut self.cx, operation)
                 }
-                Timer::Keys => self.on_keys_timer(),
-                Timer::KeyringRetry => self.retry_keyring_write(),
+                Timer::Keys => self.trust.on_keys_timer(&mut self.cx, &mut self.links),
+                Timer::KeyringRetry => self.trust.retry_keyring_write(),
                 Timer::Rotation => self.finish_rotation(),
-                Timer::Reset => self.on_reset_timer(),
-                Timer::Privacy => self.answer_privacy_calls(),
+                Timer::Reset => {
+                    if self.trust.on_reset_timer(&mut self.cx) {
+                        self.yield_identity(self.cx.settings.endpoint);
+                    }
+                }
+                Timer::Privacy => self.trust.answer_privacy_calls(&mut self.cx),
                 Timer::VerifyUnknown => self.on_verify_timer(),
                 Timer::CallBack => self.links.on_call_back_timer(&mut self.cx),
-                Timer::Code => self.on_code_timer(),
+                Timer::Code => self.trust.on_code_timer(&mut self.cx, &mut self.links),
                 Timer::Strong => self.strong.handle_timeout(&mut self.cx),
                 Timer::Files => self.files.handle_timeout(&mut self.cx),
                 Timer::Integrity => self.integrity.advance(&mut self.cx),

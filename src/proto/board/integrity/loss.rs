@@ -8,7 +8,7 @@
 //! or two that lost nothing, since every acknowledged write reached one of them.
 //!
 //! A rollback that a clone explains is no loss, on either board: both stores exist, and the ring
-//! gets the records of both (`board/identity`).
+//! gets the records of both (`trust/identity`).
 //!
 //! After a loss no block is freed for 30 days, so that `roundel extract` can still recover the
 //! content of files whose records are gone.

@@ -10,7 +10,7 @@
 //! repeated.
 //!
 //! A board that has yielded its identity to a clone has its records judged in the same way. They
-//! are in its own store already (`board/identity`).
+//! are in its own store already (`trust/identity`).
 
 use bytes::Bytes;
 

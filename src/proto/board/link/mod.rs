@@ -31,6 +31,8 @@ use roundel_wire::peer::{Hello, Message, MessageError, RingCall, RosterState};
 
 /// Maximum number of remembered addresses that lead to this process itself.
 const OWN_ADDRESSES_MAX: usize = 64;
+/// Types of the handshake frames. They establish the link keys, so they are never tagged.
+const UNTAGGED: [u8; 2] = [0x10, 0x11];
 /// Interval between checks for idle links.
 pub(super) const SWEEP_PERIOD: Duration = Duration::from_secs(30);
 
@@ -181,6 +183,19 @@ impl Links {
         if let Some(link) = self.links.get_mut(&id) {
             cx.out.transmit(id, &handshake.first());
             link.state = State::Hello(Box::new(handshake));
+        }
+    }
+
+    /// Authenticates a frame. Returns `None` if the link is closed.
+    pub(super) fn seal(&mut self, id: LinkId, bytes: Bytes) -> Option<Bytes> {
+        let Some(link) = self.links.get_mut(&id) else {
+            // The link is closing. The last handshake frame still tells the peer why.
+            return UNTAGGED.contains(&bytes[1]).then_some(bytes);
+        };
+        let keys = link.session.as_mut().and_then(|it| it.keys.as_mut());
+        match keys.filter(|_| !UNTAGGED.contains(&bytes[1])) {
+            Some(keys) => Some(keys.seal_owned(bytes)),
+            None => Some(bytes),
         }
     }
 
@@ -348,22 +363,11 @@ impl Links {
     }
 
     pub(super) fn sweep_links(&mut self, cx: &mut Context) {
-        let linked = &cx.linked;
-        let idle: Vec<LinkId> = self
-            .links
-            .iter()
-            .filter(|(id, link)| {
-                let sent = linked.values().find(|linked| linked.link == **id);
-                let last_used = sent.map_or(link.last_used, |linked| {
-                    linked.last_used.max(link.last_used)
-                });
-                cx.now.time.since(last_used) >= limit::LINK_IDLE_MAX
-            })
-            .map(|(id, _)| *id)
-            .collect();
-        for id in idle {
-            self.drop_link(cx, id, true);
-        }
+        self.drop_links_if(cx, |cx, id, link| {
+            let sent = cx.linked.values().find(|linked| linked.link == id);
+            let last_used = sent.map_or(link.last_used, |it| it.last_used.max(link.last_used));
+            cx.now.time.since(last_used) >= limit::LINK_IDLE_MAX
+        });
         let wanted: Vec<Id> = self.links.values().filter_map(|link| link.wanted).collect();
         self.waiting.retain(|id, _| wanted.contains(id));
         let (linked, roster) = (&cx.linked, cx.roster.as_ref());
@@ -420,27 +424,33 @@ impl Links {
 
     /// Closes the links to a board that is down, because a stalled stream reports no error.
     pub(super) fn drop_link_to(&mut self, cx: &mut Context, peer: &Id) {
-        let links = self.links.iter();
-        let to_peer = links.filter(|(_, link)| link.peer() == Some(*peer));
-        let ids: Vec<LinkId> = to_peer.map(|(id, _)| *id).collect();
-        for id in ids {
-            self.drop_link(cx, id, true);
-        }
+        self.drop_links_if(cx, |_, _, link| link.peer() == Some(*peer));
     }
 
     /// Closes every link that is not established with a member.
     pub(super) fn drop_links_to_outsiders(&mut self, cx: &mut Context) {
-        let is_member = |link: &Link| matches!(link.state, State::Up(id) if cx.is_member(&id));
-        let others = self.links.iter().filter(|(_, link)| !is_member(link));
-        for id in Vec::from_iter(others.map(|(id, _)| *id)) {
-            self.drop_link(cx, id, true);
-        }
+        self.drop_links_if(
+            cx,
+            |cx, _, link| !matches!(link.state, State::Up(id) if cx.is_member(&id)),
+        );
     }
 
     /// Closes every link.
     pub(super) fn drop_links(&mut self, cx: &mut Context) {
-        let all: Vec<LinkId> = self.links.keys().copied().collect();
-        for id in all {
+        self.drop_links_if(cx, |_, _, _| true);
+    }
+
+    /// Closes the links that meet a condition, which is tested on all before the first is closed.
+    pub(super) fn drop_links_if(
+        &mut self,
+        cx: &mut Context,
+        condition: impl Fn(&Context, LinkId, &Link) -> bool,
+    ) {
+        let chosen = self
+            .links
+            .iter()
+            .filter(|(id, link)| condition(cx, **id, link));
+        for id in Vec::from_iter(chosen.map(|(id, _)| *id)) {
             self.drop_link(cx, id, true);
         }
     }

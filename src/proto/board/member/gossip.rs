@@ -263,7 +263,7 @@ impl Member {
             self.check_caught_up(cx);
         }
         if entry.standing == Standing::Forgotten && entry.hand_removals() > 0 {
-            // If it runs, it is in another ring (`separation`).
+            // If it runs, it is in another ring (`trust/separation`).
             cx.notify(Notice::DropLinksTo(entry.id));
         }
         if entry.standing == Standing::Forgotten && cx.phase == Phase::Joined {

@@ -224,6 +224,16 @@ impl Member {
         })
     }
 
+    /// Removes a board from the roster, whether it is online or not.
+    pub(in crate::board) fn remove_from_roster(&mut self, cx: &mut Context, id: Id) {
+        let entry = cx.roster_entry(&id);
+        // A non-member may still hold the key: it was a member once, or was admitted elsewhere.
+        if let Some(entry) = entry.filter(|entry| entry.standing.belongs()).cloned() {
+            let standing = entry.standing.after_removal();
+            self.change_entry(cx, Entry { standing, ..entry });
+        }
+    }
+
     pub(in crate::board) fn remove_board(
         &mut self,
         cx: &mut Context,

@@ -2,7 +2,7 @@
 //! then plugged in at home.
 //!
 //! The boards of one ring *yield*: each leaves its ring by itself, and joins the other.
-//! `board/weight.rs` decides which ring that is. In mode `partial`, it is the one with the higher
+//! `weight.rs` decides which ring that is. In mode `partial`, it is the one with the higher
 //! id.
 //!
 //! ```text

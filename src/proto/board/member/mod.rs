@@ -30,7 +30,7 @@ mod partition;
 mod quarantine;
 mod removal;
 mod rollback;
-pub(super) mod weight;
+mod weight;
 
 pub(super) use rollback::is_corruption;
 
@@ -139,8 +139,6 @@ pub(in crate::board) struct Membership {
     rival_contact: Option<Contact>,
     /// Another board's roster has listed this incarnation.
     is_known: bool,
-    /// Number of attempts so far to make unknown members prove the current key.
-    pub(super) verify_attempts: u32,
     /// The latest timestamp that each board has acknowledged to this one.
     acknowledged: BTreeMap<Id, Stamp>,
     /// Boards that were in quarantine and are not yet confirmed to hold all their items.
@@ -155,6 +153,7 @@ pub(super) struct Member {
     pub(super) membership: Membership,
     gossip: gossip::Gossip,
     pub(super) lineage: lineage::Lineage,
+    weights: weight::Weights,
 }
 
 impl Default for Membership {
@@ -192,7 +191,6 @@ impl Default for Membership {
             seen_elsewhere: None,
             rival_contact: None,
             is_known: false,
-            verify_attempts: 0,
             acknowledged: BTreeMap::new(),
             resyncing: BTreeSet::new(),
             brings_items: false,

@@ -22,9 +22,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::board::Board;
-use crate::board::context::{AsideReason, DataEvent, FormerStore, Notice, StorePurpose};
-use crate::board::link::State;
+use super::Trust;
+use crate::board::context::{AsideReason, Context, DataEvent, FormerStore, Notice, StorePurpose};
+use crate::board::link::{Links, State};
 use crate::board::outbox::LinkId;
 use crate::roster::Roster;
 use roundel_base::call::Event;
@@ -62,24 +62,42 @@ struct Record {
 
 /// The evidence by which this board keeps or yields its identity.
 #[derive(Debug, Default)]
-pub(in crate::board) struct Identity {
+pub(super) struct Identity {
     hardware: Option<Id>,
     record: Record,
 }
 
-impl Board {
-    /// Sets a digest of the hardware on which this board runs, which tells an SD card from its
-    /// clone.
-    #[must_use]
-    pub fn with_hardware(mut self, hardware: Id) -> Self {
+/// The membership's view of this board's store, which a hello reports.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::board) struct StoreState {
+    pub(in crate::board) is_outdated: bool,
+    pub(in crate::board) is_quarantined: bool,
+    pub(in crate::board) has_yielded: bool,
+    /// The number of the last checkpoint.
+    pub(in crate::board) checkpoint: u64,
+}
+
+/// The result of a link to a clone, which listens at the given address.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::board) enum CloneVerdict {
+    /// Only a link that this board opens can decide.
+    Reopen(SocketAddr),
+    Stays(SocketAddr),
+    Yields(SocketAddr),
+    /// The clone's link decides, or the keyring must be persisted first.
+    Waits,
+}
+
+impl Trust {
+    pub(in crate::board) fn set_hardware(&mut self, hardware: Id) {
         self.identity.hardware = Some(hardware);
-        self
     }
 
     /// Restores and updates the record. If the store belongs to an identity that this board has
     /// yielded, returns that, and removes the metas that went with it.
     pub(in crate::board) fn open_identity(
         &mut self,
+        cx: &mut Context,
         metas: &mut BTreeMap<String, Bytes>,
     ) -> Option<Id> {
         let stored = metas.get(META_IDENTITY);
@@ -87,73 +105,81 @@ impl Board {
             (stored.and_then(|it| postcard::from_bytes(it).ok())).unwrap_or_default();
         let former = stored.yielded.filter(|_| {
             let roster = metas.get(META_ROSTER).map(|it| Roster::from_bytes(it));
-            matches!(roster, Some(Ok((roster, _))) if roster.entry(&self.cx.me).is_none())
+            matches!(roster, Some(Ok((roster, _))) if roster.entry(&cx.me).is_none())
         });
         let hardware = self.identity.hardware.or(stored.hardware);
         let has_moved = stored.hardware.is_some() && stored.hardware != hardware;
         self.identity.record = Record {
             hardware,
-            moves: match stored.yielded.is_some_and(|id| id != self.cx.me) {
+            moves: match stored.yielded.is_some_and(|id| id != cx.me) {
                 true => 0,
                 false => stored.moves.saturating_add(has_moved.into()),
             },
             moved_at: match has_moved && former.is_none() {
-                true => Some(self.cx.clock.high_water()),
+                true => Some(cx.clock.high_water()),
                 false => stored
                     .moved_at
                     .filter(|_| stored.yielded.is_none() || former.is_some()),
             },
             yielded: former,
         };
-        self.cx.moved_to = hardware.filter(|_| self.identity.record.moves > 0);
+        cx.moved_to = hardware.filter(|_| self.identity.record.moves > 0);
         let outdated = former.iter().flat_map(|_| MEMBER_METAS);
         let outdated = outdated.filter(|name| metas.remove(*name).is_some());
         let removals = Vec::from_iter(outdated.map(|name| Change::Meta { name, value: None }));
         if self.identity.record != stored || !removals.is_empty() {
-            self.store_identity(removals, None);
+            self.store_identity(cx, removals, None);
         }
         former
     }
 
-    /// Begins to take over the store that this board had under its `former` identity.
-    pub(in crate::board) fn take_over_own_store(&mut self, former: Id) {
-        let confirmed = self.integrity.confirmed_until(&self.cx, former);
+    /// Begins to take over the store that this board had under its `former` identity. Peers
+    /// have `confirmed` its records up to that timestamp.
+    pub(in crate::board) fn take_over_own_store(
+        &mut self,
+        cx: &mut Context,
+        former: Id,
+        confirmed: Stamp,
+    ) {
         // A peer that has confirmed later records may have been a clone too.
         let moved_at = self.identity.record.moved_at;
         let confirmed = confirmed.min(moved_at.unwrap_or(confirmed));
         // The clone of a board that was alone has no confirmed records, but shares the old ones.
         let apart_since = moved_at.filter(|_| confirmed == Stamp(0));
-        self.member.prepare_takeover();
-        self.cx.discard(AsideReason::Damaged);
+        cx.discard(AsideReason::Damaged);
         let event = DataEvent::TakenFrom(FormerStore {
             board: former,
             confirmed,
             apart_since: apart_since.unwrap_or(confirmed),
         });
-        self.cx.notify(Notice::Data(event));
+        cx.notify(Notice::Data(event));
     }
 
     /// Returns the number that this board's hello compares with that of a clone.
-    pub(in crate::board) fn identity_rank(&self) -> u64 {
-        if self.member.membership.has_yielded {
+    pub(super) fn identity_rank(&self, cx: &Context, store: &StoreState) -> u64 {
+        if store.has_yielded {
             return 0;
         }
-        let is_current = !self.member.membership.is_quarantined() && !self.cx.is_resyncing;
-        let checkpoint = self.member.lineage.last_number().min(u32::MAX.into());
+        let is_current = !store.is_quarantined && !cx.is_resyncing;
+        let checkpoint = store.checkpoint.min(u32::MAX.into());
         let stays = u16::MAX - self.identity.record.moves;
         u64::from(stays) << 34
             | u64::from(is_current) << 33
             | checkpoint << 1
-            | u64::from(!self.cx.is_alone())
+            | u64::from(!cx.is_alone())
     }
 
     /// Handles a link to a peer with this board's id, and closes it.
-    pub(in crate::board) fn handle_clone(&mut self, id: LinkId, hello: &Hello) {
-        let Some(link) = self.links.links.get(&id) else {
-            return;
-        };
+    pub(in crate::board) fn handle_clone(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        id: LinkId,
+        hello: &Hello,
+    ) -> Option<CloneVerdict> {
+        let link = links.links.get(&id)?;
         let State::Hello(handshake) = &link.state else {
-            return;
+            return None;
         };
         let (mine, theirs) = (handshake.mine(), &hello.contact);
         let endpoint = with_port(link.remote, theirs.endpoint.port());
@@ -163,38 +189,27 @@ impl Board {
         // a time.
         let is_opener = mine.contact.life > theirs.life;
         let counts = is_opener == (id.0 & LinkId::INCOMING == 0);
-        self.links.drop_link(&mut self.cx, id, true);
-        self.handle_data_event(DataEvent::MetClone);
-        if self.member.membership.has_yielded {
-            return;
-        }
-        if !counts && is_opener {
-            self.links.open_link(&mut self.cx, endpoint, None);
-        } else if counts && !yields {
-            let event = Event::ClonedCard { endpoint, yields };
-            self.cx.out.events.push_back(event);
-            self.member.supersede_clone(&mut self.cx, theirs);
-        } else if counts && self.is_keyring_settled() {
-            self.yield_identity(endpoint);
-        }
+        links.drop_link(cx, id, true);
+        Some(match counts {
+            false if is_opener => CloneVerdict::Reopen(endpoint),
+            true if !yields => CloneVerdict::Stays(endpoint),
+            true if self.is_keyring_settled() => CloneVerdict::Yields(endpoint),
+            _ => CloneVerdict::Waits,
+        })
     }
 
     /// Gives up this board's identity, which the board at `endpoint` has used.
-    pub(in crate::board) fn yield_identity(&mut self, endpoint: SocketAddr) {
-        self.member.membership.has_yielded = true;
-        self.identity.record.yielded = Some(self.cx.me);
-        self.store_identity(Vec::new(), Some(Box::new(endpoint)));
+    pub(in crate::board) fn yield_identity(&mut self, cx: &mut Context, endpoint: SocketAddr) {
+        self.identity.record.yielded = Some(cx.me);
+        self.store_identity(cx, Vec::new(), Some(Box::new(endpoint)));
     }
 
-    /// Asks the node for a new identity, once the store is marked. If that write has failed, the
-    /// new board offers all its records to the ring instead of judging them.
-    pub(in crate::board) fn on_yield_stored(&mut self, endpoint: SocketAddr) {
-        let yields = true;
-        let event = Event::ClonedCard { endpoint, yields };
-        self.cx.out.events.push_back(event);
-    }
-
-    fn store_identity(&mut self, mut changes: Vec<Change>, clone: Option<Box<SocketAddr>>) {
+    fn store_identity(
+        &mut self,
+        cx: &mut Context,
+        mut changes: Vec<Change>,
+        clone: Option<Box<SocketAddr>>,
+    ) {
         let record = postcard::to_vec(&self.identity.record).ok();
         changes.push(Change::Meta {
             name: META_IDENTITY,
@@ -205,6 +220,14 @@ impl Board {
             high_water: None,
             patient: clone.is_none(),
         };
-        self.cx.store(batch, StorePurpose::Identity(clone));
+        cx.store(batch, StorePurpose::Identity(clone));
     }
+}
+
+/// Asks the node for a new identity, once the store is marked. If that write has failed, the
+/// new board offers all its records to the ring instead of judging them.
+pub(in crate::board) fn on_yield_stored(cx: &mut Context, endpoint: SocketAddr) {
+    let yields = true;
+    let event = Event::ClonedCard { endpoint, yields };
+    cx.out.events.push_back(event);
 }

@@ -10,7 +10,9 @@
 
 use std::time::Duration;
 
-use crate::board::{Board, Phase};
+use super::Trust;
+use crate::board::context::{Context, Phase};
+use crate::board::link::Links;
 use crate::session::Format;
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::hint::Hint;
@@ -47,7 +49,7 @@ struct Sighting {
 
 /// The state about boards outside the ring.
 #[derive(Debug, Default)]
-pub(in crate::board) struct OutsiderState {
+pub(super) struct OutsiderState {
     /// The time of each board's first hint, or of its last probe.
     probes: Vec<(Id, Time)>,
     sightings: Vec<Sighting>,
@@ -57,26 +59,31 @@ fn shows_data(hello: &Hello) -> bool {
     hello.high_water.0 > 0 || Format::of(hello) > Format::Keys
 }
 
-/// See `Board::identity_rank`.
+/// See `Trust::identity_rank`.
 fn has_several_boards(hello: &Hello) -> bool {
     hello.established_ms & 1 == 1
 }
 
-impl Board {
+impl Trust {
     /// Exchanges hellos with a board whose hints keep showing another cluster key.
-    pub(in crate::board) fn probe_outsider(&mut self, hint: &Hint) {
-        let (now, id) = (self.cx.now.time, hint.node);
+    pub(in crate::board) fn probe_outsider(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        hint: &Hint,
+    ) {
+        let (now, id) = (cx.now.time, hint.node);
         // A waiting board connects by itself, and so does one of an open ring.
-        let connects = hint.mac.is_none() || self.waiting_boards().any(|it| *it.0 == id);
-        if connects || self.cx.phase != Phase::Joined || self.is_out() {
+        let connects = hint.mac.is_none() || self.waiting_boards(cx).any(|it| *it.0 == id);
+        if connects || cx.phase != Phase::Joined || self.is_out() {
             return;
         }
         let mut probes = std::mem::take(&mut self.outsiders.probes);
-        probes.retain(|(_, at)| self.cx.is_recent(*at));
+        probes.retain(|(_, at)| cx.is_recent(*at));
         match probes.iter().position(|it| it.0 == id) {
             Some(index) if now.since(probes[index].1) >= PROBE_PERIOD => {
                 probes[index].1 = now;
-                self.links.open_link(&mut self.cx, hint.endpoint, Some(id));
+                links.open_link(cx, hint.endpoint, Some(id));
             }
             None if probes.len() < PROBES_MAX => probes.push((id, now)),
             _ => {}
@@ -85,10 +92,10 @@ impl Board {
     }
 
     /// Records or forgets the ring of a board that has sent a hello from `endpoint`.
-    pub(in crate::board) fn note_other_ring(&mut self, hello: &Hello, endpoint: SocketAddr) {
-        let (board, ring) = (hello.contact.id, self.other_ring_of(hello));
+    pub(super) fn note_other_ring(&mut self, cx: &Context, hello: &Hello, endpoint: SocketAddr) {
+        let (board, ring) = (hello.contact.id, self.other_ring_of(cx, hello));
         let mut sightings = std::mem::take(&mut self.outsiders.sightings);
-        sightings.retain(|it| it.board != board && self.cx.is_recent(it.at));
+        sightings.retain(|it| it.board != board && cx.is_recent(it.at));
         if let Some(ring) = ring {
             self.keys.withdraw_request(&board);
             // The lowest id stands for its ring, so that all members name the same board.
@@ -103,7 +110,7 @@ impl Board {
                         has_several_boards: has_several_boards(hello),
                         has_data: shows_data(hello),
                     },
-                    at: self.cx.now.time,
+                    at: cx.now.time,
                 });
             }
         }
@@ -112,51 +119,51 @@ impl Board {
 
     /// Returns the ring of a hello's sender, if it keeps apart from this one. Present and former
     /// members have reports of their own.
-    pub(in crate::board) fn other_ring_of(&self, hello: &Hello) -> Option<ClusterId> {
+    pub(super) fn other_ring_of(&self, cx: &Context, hello: &Hello) -> Option<ClusterId> {
         let (id, ring) = (&hello.contact.id, hello.cluster.as_ref()?.id);
-        let is_apart = hello.cluster_name == self.cx.settings.cluster_name
+        let is_apart = hello.cluster_name == cx.settings.cluster_name
             && matches!(hello.door, PairingState::Closed | PairingState::Shut)
             && !self.kids().iter().any(|kid| hello.kids.contains(kid));
-        let is_ours = *id == self.cx.me
-            || self.cx.is_member(id)
+        let is_ours = *id == cx.me
+            || cx.is_member(id)
             || self.keys.is_revoked(id)
-            || (self.cx.is_own_ring(&ring) && !self.has_other_owner(hello));
+            || (cx.is_own_ring(&ring) && !self.has_other_owner(hello));
         (is_apart && !is_ours).then_some(ring)
     }
 
     /// Returns whether a board that this ring's confirmation left out has been confirmed elsewhere.
     /// It must give up that key before it returns, or its password might prevail.
-    pub(in crate::board) fn has_other_owner(&self, hello: &Hello) -> bool {
+    pub(super) fn has_other_owner(&self, hello: &Hello) -> bool {
         hello.door == PairingState::Shut && self.keys.was_left_out(&hello.contact.id)
     }
 
-    fn other_rings(&self) -> impl Iterator<Item = &Sighting> {
-        let is_apart = self.cx.phase == Phase::Joined && !self.asks_to_join();
+    fn other_rings(&self, cx: &Context) -> impl Iterator<Item = &Sighting> {
+        let is_apart = cx.phase == Phase::Joined && !self.asks_to_join(cx);
         self.outsiders
             .sightings
             .iter()
-            .filter(move |it| is_apart && self.cx.is_recent(it.at) && !self.cx.is_member(&it.board))
+            .filter(move |it| is_apart && cx.is_recent(it.at) && !cx.is_member(&it.board))
     }
 
-    pub(in crate::board) fn other_ring_count(&self) -> usize {
-        self.other_rings().count()
+    pub(super) fn other_ring_count(&self, cx: &Context) -> usize {
+        self.other_rings(cx).count()
     }
 
-    pub(in crate::board) fn list_other_rings(&self) -> Vec<OtherRing> {
+    pub(in crate::board) fn list_other_rings(&self, cx: &Context) -> Vec<OtherRing> {
         let describe = |it: &Sighting| OtherRing {
             ring: it.ring,
             board: it.board,
             name: it.name.clone(),
             endpoint: it.endpoint,
-            step: self.merge_step(it.size),
+            step: self.merge_step(cx, it.size),
         };
-        self.other_rings().map(describe).collect()
+        self.other_rings(cx).map(describe).collect()
     }
 
-    fn merge_step(&self, theirs: RingSize) -> MergeStep {
+    fn merge_step(&self, cx: &Context, theirs: RingSize) -> MergeStep {
         let mine = RingSize {
-            has_several_boards: !self.cx.is_alone(),
-            has_data: self.has_data(),
+            has_several_boards: !cx.is_alone(),
+            has_data: has_data(cx),
         };
         if mine.has_several_boards && theirs.has_several_boards {
             MergeStep::ImportEverywhere
@@ -170,9 +177,9 @@ impl Board {
             MergeStep::JoinEither
         }
     }
+}
 
-    /// Returns what [`shows_data`] finds in this board's hello.
-    fn has_data(&self) -> bool {
-        self.cx.clock.high_water().0 > 0 || self.cx.files.is_raised
-    }
+/// Returns what [`shows_data`] finds in this board's hello.
+fn has_data(cx: &Context) -> bool {
+    cx.clock.high_water().0 > 0 || cx.files.is_raised
 }

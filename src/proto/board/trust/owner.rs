@@ -8,117 +8,123 @@
 //! the surviving ring takes precedence.
 //!
 //! This module persists nothing. It emits a received credential as [`Event::OwnerChanged`], and the
-//! component that stores it reports its contents with [`Board::handle_owner`].
+//! component that stores it reports its contents with [`Trust::handle_owner`].
+//!
+//! The methods that spread the credential return the members to which a link must be opened.
 
-use crate::board::link::State;
-use crate::board::outbox::{LinkId, Route, Transmit};
-use crate::board::{Board, Phase};
+use super::Trust;
+use crate::board::context::{Context, Phase};
+use crate::board::link::{Links, State};
+use crate::board::outbox::LinkId;
 use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
 use roundel_base::owner::Credential;
-use roundel_base::time::Now;
 use roundel_wire::peer::Message;
 
-impl Board {
-    /// Sets the credential that this board has stored. Called at startup and after a local password
-    /// change.
-    pub fn handle_owner(&mut self, now: Now, credential: Credential) {
-        self.cx.now = now;
-        if self.owner.as_ref().is_none_or(|ours| credential > *ours) {
-            self.owner = Some(credential);
-            self.broadcast_credential();
+impl Trust {
+    /// Sets the credential that this board has stored.
+    pub(in crate::board) fn handle_owner(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        credential: Credential,
+    ) -> Vec<Id> {
+        if self.owner.as_ref().is_some_and(|ours| credential <= *ours) {
+            return Vec::new();
         }
-        self.settle();
+        self.owner = Some(credential);
+        self.broadcast_credential(cx, links)
     }
 
-    pub(in crate::board) fn discard_credential(&mut self) {
+    pub(super) fn discard_credential(&mut self, cx: &mut Context) {
         self.owner = None;
-        let events = &mut self.cx.out.events;
+        let events = &mut cx.out.events;
         events.retain(|event| !matches!(event, Event::OwnerChanged(_)));
     }
 
     /// Discards the credential after this board has adopted another ring's key. `key_link` is the
     /// link that delivered that key.
-    pub(in crate::board) fn clear_credential(&mut self, key_link: LinkId) {
-        self.discard_credential();
-        for link in self.links.links.values_mut() {
+    pub(super) fn clear_credential(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        key_link: LinkId,
+    ) -> Option<Id> {
+        self.discard_credential(cx);
+        for link in links.links.values_mut() {
             if let Some(session) = &mut link.session {
                 session.is_untrusted = true;
                 session.credential = None;
             }
         }
         // The ring's credential needs a link under the new key. A pairing link is reopened anyway.
-        let state = self.links.links.get(&key_link).map(|link| &link.state);
-        if let Some(&State::Up(peer)) = state {
-            self.connect(&peer);
+        match links.links.get(&key_link)?.state {
+            State::Up(peer) => Some(peer),
+            _ => None,
         }
-    }
-
-    /// Returns the link to a board, if it may carry the owner's credential and the setting
-    /// "private".
-    pub(in crate::board) fn trusted_link_to(&mut self, peer: &Id) -> Option<LinkId> {
-        let id = self.cx.link_to(peer)?;
-        (!self.links.session(id)?.is_untrusted).then_some(id)
     }
 
     /// Sends the credential to a member during a gossip round.
-    pub(in crate::board) fn gossip_credential(&mut self, peer: &Id) {
-        let has_settings = self.owner.is_some() || self.keys.privacy() != Privacy::default();
-        match self.trusted_link_to(peer) {
-            Some(id) => self.send_credential(id, peer),
-            None if has_settings && self.cx.is_linked(peer) => self.connect(peer),
-            None => {}
+    pub(in crate::board) fn gossip_credential(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        peer: &Id,
+    ) -> Option<Id> {
+        if let Some(id) = trusted_link_to(cx, links, peer) {
+            self.send_credential(cx, links, id, peer);
+            return None;
         }
+        let has_settings = self.owner.is_some() || self.keys.privacy() != Privacy::default();
+        (has_settings && cx.is_linked(peer)).then_some(*peer)
     }
 
     /// Lets the credential of a ring that this board has just joined take precedence over its own.
-    pub(in crate::board) fn yield_credential(&mut self) {
+    pub(in crate::board) fn yield_credential(&mut self, cx: &mut Context, links: &mut Links) {
         if let Some(ours) = &mut self.owner
             && ours.version > 0
         {
             ours.version = 0;
-            self.cx
-                .out
-                .events
-                .push_back(Event::OwnerChanged(ours.clone()));
+            cx.out.events.push_back(Event::OwnerChanged(ours.clone()));
         }
         // A member may have sent its credential before this board joined, and does not resend it.
-        let members = self
-            .cx
-            .linked_peers()
-            .into_iter()
-            .filter(|id| self.cx.is_member(id));
-        let links: Vec<LinkId> = members.filter_map(|id| self.cx.link_to(&id)).collect();
-        let received = links
-            .into_iter()
-            .filter_map(|id| self.links.session(id)?.credential.clone());
+        let members = cx.linked.iter().filter(|(id, _)| cx.is_member(id));
+        let received = members.filter_map(|(_, it)| links.session(it.link)?.credential.clone());
         let newest = received.max().filter(|it| self.owner.as_ref() < Some(it));
         if let Some(theirs) = newest {
             self.owner = Some(theirs.clone());
-            self.cx.out.events.push_back(Event::OwnerChanged(theirs));
+            cx.out.events.push_back(Event::OwnerChanged(theirs));
         }
     }
 
-    fn broadcast_credential(&mut self) {
-        for member in self.cx.online_peers() {
-            match self.trusted_link_to(&member) {
-                Some(id) => self.send_credential(id, &member),
+    fn broadcast_credential(&mut self, cx: &mut Context, links: &mut Links) -> Vec<Id> {
+        let mut unlinked = Vec::new();
+        for member in cx.online_peers() {
+            match trusted_link_to(cx, links, &member) {
+                Some(id) => self.send_credential(cx, links, id, &member),
                 // The credential is sent when the link comes up.
-                None => self.connect(&member),
+                None => unlinked.push(member),
             }
         }
+        unlinked
     }
 
     /// Sends the credential to a member, unless it was already exchanged on this link.
-    pub(in crate::board) fn send_credential(&mut self, id: LinkId, peer: &Id) {
-        if self.cx.phase != Phase::Joined || !self.cx.is_member(peer) {
+    pub(in crate::board) fn send_credential(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        id: LinkId,
+        peer: &Id,
+    ) {
+        if cx.phase != Phase::Joined || !cx.is_member(peer) {
             return;
         }
         let Some(credential) = &self.owner else {
             return;
         };
-        let Some(session) = self.links.session(id) else {
+        let Some(session) = links.session(id) else {
             return;
         };
         if session.is_untrusted || session.credential.as_ref() == Some(credential) {
@@ -129,25 +135,23 @@ impl Board {
             postcard::to_vec(credential).expect("postcard can encode every credential"),
         );
         let Some((number, sealed)) = session.seal(self.keys.secret(), &plain) else {
-            return self.cx.counters.count("shares_refused");
+            return cx.counters.count("shares_refused");
         };
-        self.cx.out.transmits.push_back(Transmit {
-            to: Route::Link(id),
-            bytes: Message::Owner { number, sealed }.encode(),
-            after: None,
-        });
+        cx.out.transmit(id, &Message::Owner { number, sealed });
     }
 
     /// Handles a sealed credential from another board.
     pub(in crate::board) fn handle_credential(
         &mut self,
+        cx: &mut Context,
+        links: &mut Links,
         id: LinkId,
         peer: Id,
         number: u64,
         sealed: &[u8],
-    ) {
-        let Some(session) = self.links.session(id) else {
-            return;
+    ) -> Vec<Id> {
+        let Some(session) = links.session(id) else {
+            return Vec::new();
         };
         let opened = session.open_sealed(self.keys.secret(), number, sealed);
         let read = |plain: Vec<u8>| {
@@ -156,23 +160,32 @@ impl Board {
         };
         let theirs = opened.and_then(read).filter(Credential::is_bounded);
         let Some(theirs) = theirs else {
-            self.cx.counters.count("owners_malformed");
-            return self.links.drop_link(&mut self.cx, id, true);
+            cx.counters.count("owners_malformed");
+            links.drop_link(cx, id, true);
+            return Vec::new();
         };
         if session.is_untrusted {
-            return;
+            return Vec::new();
         }
         session.credential = Some(theirs.clone());
-        if self.cx.phase != Phase::Joined || !self.cx.is_member(&peer) {
-            return;
+        if cx.phase != Phase::Joined || !cx.is_member(&peer) {
+            return Vec::new();
         }
         if self.owner.as_ref().is_none_or(|ours| theirs > *ours) {
             self.owner = Some(theirs.clone());
-            self.cx.out.events.push_back(Event::OwnerChanged(theirs));
-            self.broadcast_credential();
+            cx.out.events.push_back(Event::OwnerChanged(theirs));
+            self.broadcast_credential(cx, links)
         } else {
             // The peer's credential is not newer.
-            self.send_credential(id, &peer);
+            self.send_credential(cx, links, id, &peer);
+            Vec::new()
         }
     }
+}
+
+/// Returns the link to a board, if it may carry the owner's credential and the setting
+/// "private".
+pub(super) fn trusted_link_to(cx: &Context, links: &mut Links, peer: &Id) -> Option<LinkId> {
+    let id = cx.link_to(peer)?;
+    (!links.session(id)?.is_untrusted).then_some(id)
 }

@@ -19,9 +19,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::board::context::StorePurpose;
-use crate::board::{Board, Timer};
-use roundel_base::call::{CallError, CallId, Reply};
+use super::Trust;
+use crate::board::context::{Context, StorePurpose, Timer};
+use roundel_base::call::{CallError, CallId};
 use roundel_base::id::Id;
 use roundel_base::pair::META_FORMER_RING;
 use roundel_base::rng::RngExt;
@@ -47,20 +47,16 @@ struct FormerRing {
 
 /// The state of a reset, and what remains of it afterwards.
 #[derive(Debug, Default)]
-pub(in crate::board) struct Reset {
+pub(super) struct Reset {
     /// The call that waits for the program's removal, and whether the board then asks to join.
     pending: Option<(CallId, bool)>,
     /// The former ring, and when it was last seen. The board's start counts as such a time.
     former: Option<(FormerRing, Time)>,
 }
 
-impl Board {
-    /// Starts the reset of a board that is out. With `joins`, it then asks a ring to accept it.
-    pub(in crate::board) fn reset(
-        &mut self,
-        call: CallId,
-        joins: bool,
-    ) -> Result<Option<Reply>, CallError> {
+impl Trust {
+    /// Fails unless this board can be reset. Returns the signer of its revocation.
+    pub(in crate::board) fn check_reset(&self) -> Result<Id, CallError> {
         let Some(signer) = self.revoked_by() else {
             return Err(not_revoked());
         };
@@ -69,62 +65,73 @@ impl Board {
                 "this board is being reset; wait until it has restarted",
             ));
         }
-        // The owner has asked for this, and a member has signed that the ring goes on without
-        // this board. The ring has its own replica of the program.
-        self.program.drop_all(&mut self.cx);
-        self.scheduler.drop_delays(&mut self.cx);
-        let entries = self.cx.roster.iter().flat_map(|it| it.state().entries);
-        let others = entries.map(|it| it.id).filter(|id| *id != self.cx.me);
+        Ok(signer)
+    }
+
+    /// Starts the reset once the program is dropped. With `joins`, the board then asks to join.
+    pub(in crate::board) fn begin_reset(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+        signer: Id,
+        joins: bool,
+    ) {
+        let entries = cx.roster.iter().flat_map(|it| it.state().entries);
+        let others = entries.map(|it| it.id).filter(|id| *id != cx.me);
         let former = FormerRing {
-            revoked: self.cx.me,
+            revoked: cx.me,
             boards: others.take(BOARDS_MAX).chain([signer]).collect(),
             is_silent: false,
         };
         // `drop_all` may put its write off, and does not report the result.
         let (name, value) = (META_PROGRAM, None);
         let changes = vec![Change::Meta { name, value }, record(Some(&former))];
-        self.store_reset(changes, StorePurpose::Reset);
+        store_reset(cx, changes, StorePurpose::Reset);
         self.reset.pending = Some((call, joins));
-        Ok(None)
     }
 
     /// Replaces the cluster key, now that no restart can bring the program back. With the old key
     /// the board could join a member that has missed the revocation.
-    pub(in crate::board) fn on_reset_stored(&mut self, is_durable: bool) {
+    pub(in crate::board) fn on_reset_stored(&mut self, cx: &mut Context, is_durable: bool) {
         let Some((call, joins)) = self.reset.pending.take() else {
             return;
         };
         if !self.is_out() {
-            return self.cx.out.answer(call, Err(not_revoked()));
+            return cx.out.answer(call, Err(not_revoked()));
         } else if !is_durable {
             let error = CallError::unavailable(
                 "this board cannot write to its disk, so it was not reset; check the disk, and \
                  try again",
             );
-            return self.cx.out.answer(call, Err(error));
+            return cx.out.answer(call, Err(error));
         }
-        self.keys.start_afresh(self.cx.rng.random());
+        self.keys.start_afresh(cx.rng.random());
         self.keys.sign(self.signer.as_ref());
         if joins {
             self.keys.release_key();
         }
-        self.answer_when_stored(call);
-        self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset);
+        self.answer_when_stored(cx, call);
+        cx.rearm(cx.now.time + RESET_DELAY, Timer::Reset);
     }
 
-    pub(in crate::board) fn on_reset_timer(&mut self) {
-        match self.is_keyring_settled() && self.key_store.problem().is_none() {
-            true => self.yield_identity(self.cx.settings.endpoint),
-            false => self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset),
+    /// Returns whether the new cluster key is durable, so that the identity may change.
+    pub(in crate::board) fn on_reset_timer(&self, cx: &mut Context) -> bool {
+        if !self.is_keyring_stored() {
+            cx.rearm(cx.now.time + RESET_DELAY, Timer::Reset);
         }
+        self.is_keyring_stored()
     }
 
     /// Restores the record of the former ring.
-    pub(in crate::board) fn open_former_ring(&mut self, metas: &BTreeMap<String, Bytes>) {
+    pub(in crate::board) fn open_former_ring(
+        &mut self,
+        cx: &Context,
+        metas: &BTreeMap<String, Bytes>,
+    ) {
         let stored = metas.get(META_FORMER_RING);
         let former = stored.and_then(|it| postcard::from_bytes::<FormerRing>(it).ok());
-        let former = former.filter(|it| it.revoked != self.cx.me);
-        self.reset.former = former.map(|it| (it, self.cx.now.time));
+        let former = former.filter(|it| it.revoked != cx.me);
+        self.reset.former = former.map(|it| (it, cx.now.time));
     }
 
     /// Returns whether the ring's name and address may belong to the former ring.
@@ -133,44 +140,36 @@ impl Board {
     }
 
     /// Handles discovery's report of a board.
-    pub(in crate::board) fn note_former_board(&mut self, id: &Id) {
+    pub(in crate::board) fn note_former_board(&mut self, cx: &mut Context, id: &Id) {
         if let Some((former, seen)) = &mut self.reset.former
             && former.boards.contains(id)
         {
-            *seen = self.cx.now.time;
+            *seen = cx.now.time;
             if std::mem::take(&mut former.is_silent) {
-                self.store_former_ring();
+                self.store_former_ring(cx);
             }
         }
     }
 
     /// Notes the former ring's silence. The record ends once this board has a ring with others,
     /// whose members must agree on the board that serves the name.
-    pub(in crate::board) fn settle_former_ring(&mut self) {
+    pub(in crate::board) fn settle_former_ring(&mut self, cx: &mut Context) {
         let Some((former, seen)) = &mut self.reset.former else {
             return;
         };
-        if !self.cx.is_alone() && self.cx.is_member(&self.cx.me) {
+        if !cx.is_alone() && cx.is_member(&cx.me) {
             self.reset.former = None;
-        } else if !former.is_silent && self.cx.now.time.since(*seen) >= SILENCE_TIME {
+        } else if !former.is_silent && cx.now.time.since(*seen) >= SILENCE_TIME {
             former.is_silent = true;
         } else {
             return;
         }
-        self.store_former_ring();
+        self.store_former_ring(cx);
     }
 
-    fn store_former_ring(&mut self) {
+    fn store_former_ring(&mut self, cx: &mut Context) {
         let change = record(self.reset.former.as_ref().map(|(former, _)| former));
-        self.store_reset(vec![change], StorePurpose::Identity(None));
-    }
-
-    fn store_reset(&mut self, changes: Vec<Change>, purpose: StorePurpose) {
-        let batch = Batch {
-            changes,
-            ..Batch::default()
-        };
-        self.cx.store(batch, purpose);
+        store_reset(cx, vec![change], StorePurpose::Identity(None));
     }
 }
 
@@ -184,4 +183,12 @@ fn record(former: Option<&FormerRing>) -> Change {
 
 fn not_revoked() -> CallError {
     CallError::unavailable("only a revoked board can be reset; name that board with --node")
+}
+
+fn store_reset(cx: &mut Context, changes: Vec<Change>, purpose: StorePurpose) {
+    let batch = Batch {
+        changes,
+        ..Batch::default()
+    };
+    cx.store(batch, purpose);
 }

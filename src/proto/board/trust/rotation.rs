@@ -21,12 +21,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::board::{Board, LinkId, Phase, Timer};
+use super::Trust;
+use super::separation::is_removed_by_hand;
+use crate::board::context::{Context, Phase, Timer};
+use crate::board::link::Links;
 use crate::keyring::JoinRequest;
 use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::keys::{Digits, JoinRequestView, KeyName, KeyView};
-use roundel_base::member::{Entry, Standing};
 use roundel_base::rng::RngExt;
 use roundel_security::key::{ClusterKey, Kid};
 
@@ -35,11 +37,11 @@ use roundel_security::key::{ClusterKey, Kid};
 const VERIFY_PERIOD: Duration = Duration::from_millis(500);
 const VERIFY_ATTEMPTS_MAX: u32 = 5;
 /// Time that online members have to acknowledge the next key.
-pub(in crate::board) const ROTATION_TIME_MAX: Duration = Duration::from_secs(4);
+pub(super) const ROTATION_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// A rotation in progress.
 #[derive(Debug)]
-pub(in crate::board) struct Rotation {
+pub(super) struct Rotation {
     /// The id of the next key.
     kid: Kid,
     /// Members that have not acknowledged the next key.
@@ -71,10 +73,23 @@ pub(in crate::board) enum Absence {
     Fail,
 }
 
+/// The end of a rotation.
+#[derive(Debug)]
+pub(in crate::board) enum RotationEnd {
+    /// The initiator has stopped halfway, and this board has made the next key current.
+    Resumed,
+    /// The next key may become current, after which the call is answered.
+    Complete {
+        call: CallId,
+        /// The boards that a confirmation covers. The other members are removed first.
+        covered: Option<Vec<Id>>,
+    },
+}
+
 impl Rotation {
     /// Returns whether a board that holds the current key gets the next one. Anybody may pair while
     /// a confirmation runs.
-    pub(in crate::board) fn includes(&self, board: Option<Id>) -> bool {
+    pub(super) fn includes(&self, board: Option<Id>) -> bool {
         match &self.purpose {
             Purpose::Confirm { present, .. } => board.is_some_and(|id| present.contains(&id)),
             Purpose::Renew | Purpose::Revoke => true,
@@ -89,60 +104,61 @@ fn key_name(key: &ClusterKey) -> KeyName {
     }
 }
 
-impl Board {
+impl Trust {
     /// Builds the reply that describes the state of the keys.
-    pub(in crate::board) fn key_state(&self) -> Reply {
+    pub(in crate::board) fn key_state(&self, cx: &Context) -> Reply {
         let keyring = self.keys.keyring();
         let view = |(id, asking): (&Id, &JoinRequest)| JoinRequestView {
             id: *id,
             name: asking.name.clone(),
             endpoint: asking.endpoint,
-            ago: self.cx.now.time.since(asking.at),
-            stops: self.is_removed_by_hand(id).then(Vec::new),
+            ago: cx.now.time.since(asking.at),
+            stops: is_removed_by_hand(cx, id).then(Vec::new),
         };
         let asking = self
-            .waiting_boards()
+            .waiting_boards(cx)
             .map(view)
-            .chain(self.separated_boards());
+            .chain(self.separated_boards(cx));
         let refused = self
-            .refused_boards()
+            .refused_boards(cx)
             .map(view)
-            .chain(self.refused_other_side());
-        let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
+            .chain(self.refused_other_side(cx));
         Reply::Keys(Box::new(KeyView {
             access: self.keys.access(),
             is_private: self.keys.is_private(),
             current: key_name(&keyring.current),
             previous: self.keys.client_keyring().previous.as_ref().map(key_name),
             next: keyring.next.as_ref().map(key_name),
-            window: self.keys.window_left(self.cx.now.time),
-            members: self.cx.member_ids().len(),
-            fingerprint: self.fingerprint_view(),
+            window: self.keys.window_left(cx.now.time),
+            members: cx.member_ids().len(),
+            fingerprint: self.fingerprint_view(cx),
             asking: asking.collect(),
             refused: refused.collect(),
-            code: self.keys.codes.view(self.cx.now.time),
+            code: self.keys.codes.view(cx.now.time),
             revoked: self.keys.revoked().copied().collect(),
-            waiting: waiting.copied().collect(),
+            waiting: self.unacked_members(),
         }))
     }
 
-    /// Admits a board that has requested to join, or will do so.
-    pub(in crate::board) fn accept(&mut self, id: Id) -> Result<Reply, CallError> {
-        if !self.keys.is_revoked(&id)
-            && let Some(result) = self.accept_other_side(&id)
-        {
-            return result;
-        }
+    /// Admits a board that has requested to join, or will do so. `has_new_disk` says that this
+    /// board waits for its ring.
+    pub(in crate::board) fn accept(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        id: Id,
+        has_new_disk: bool,
+    ) -> Result<(), CallError> {
         if self.keys.is_open() {
             return Err(Rejection::OpenClusterAcceptsAll.into());
         }
         if self.keys.is_revoked(&id) {
             return Err(Rejection::BoardRevoked.into());
         }
-        if self.is_known_member(&id) {
+        if self.is_known_member(cx, &id) {
             return Err(Rejection::AlreadyMember.into());
         }
-        if self.member.membership.has_new_disk {
+        if has_new_disk {
             // This board would join the new one's ring, and serve that in place of its own.
             return Err(CallError::unavailable(
                 "this board has an empty disk, and accepts no board while it waits for its ring; \
@@ -150,17 +166,20 @@ impl Board {
             ));
         }
         if let Some(endpoint) = self.keys.accept(id) {
-            self.links.open_link(&mut self.cx, endpoint, Some(id));
+            links.open_link(cx, endpoint, Some(id));
         }
-        Ok(self.key_state())
+        Ok(())
     }
 
-    /// Makes this board request admission to another ring, whose owner must accept it there.
-    pub(in crate::board) fn request_admission(
-        &mut self,
-        call: CallId,
-    ) -> Result<Option<Reply>, CallError> {
-        if self.cx.member_ids().len() > 1 && !self.is_out() {
+    /// Stops listing a board as waiting.
+    pub(in crate::board) fn refuse(&mut self, id: Id) {
+        self.keys.refuse(id);
+        self.refuse_other_side(&id);
+    }
+
+    /// Fails if this board cannot request admission to another ring.
+    pub(in crate::board) fn check_admission_request(&self, cx: &Context) -> Result<(), CallError> {
+        if cx.member_ids().len() > 1 && !self.is_out() {
             return Err(Rejection::NotAlone.into());
         }
         if self.is_out() && self.keys.is_given() {
@@ -171,253 +190,143 @@ impl Board {
         } else if self.keys.is_open() || self.keys.is_given() {
             return Err(Rejection::KeyFromFile.into());
         }
-        if self.is_out() {
-            return self.reset(call, true);
-        }
-        self.keys.release_key();
-        self.keys_changed();
-        let links = self.cx.linked_peers();
-        for peer in links {
-            self.links.drop_link_to(&mut self.cx, &peer);
-        }
-        self.answer_when_stored(call);
-        Ok(None)
+        Ok(())
     }
 
     /// Confirms the ring on the owner's behalf, and rotates to a key that no outsider has seen.
+    /// Returns whether a rotation has begun.
     pub(in crate::board) fn confirm(
         &mut self,
+        cx: &mut Context,
         call: CallId,
         seen: Option<Digits>,
         absence: Absence,
-    ) -> Result<Option<Reply>, CallError> {
+    ) -> Result<bool, CallError> {
         if self.keys.is_open() {
             return Err(Rejection::NoKeyToConfirm.into());
         }
         if self.keys.is_confirmed() {
-            self.answer_when_stored(call);
-            return Ok(None);
+            self.answer_when_stored(cx, call);
+            return Ok(false);
         }
-        let shown = self.fingerprint_view().digits();
+        let shown = self.fingerprint_view(cx).digits();
         if seen.is_some_and(|seen| shown != Some(seen)) {
             return Err(Rejection::FingerprintChanged {
                 digits: shown,
-                boards: self.cx.member_ids().len(),
+                boards: cx.member_ids().len(),
             }
             .into());
         }
         if self.rotation.is_some() {
             return Err(Unavailability::RotationInProgress.into());
         }
-        let members = self.cx.member_ids();
-        if members.iter().any(|id| *id != self.cx.me) {
+        let members = cx.member_ids();
+        if members.iter().any(|id| *id != cx.me) {
             // Outside its ring, a board shows neither the members nor a fingerprint.
-            self.cx.check_ring()?;
+            cx.check_ring()?;
         }
-        self.check_absence(absence, &self.cx.offline_members())?;
-        let kid = self.keys.begin_closed(self.cx.rng.random());
+        check_absence(cx, absence, &cx.offline_members())?;
+        let kid = self.keys.begin_closed(cx.rng.random());
         let purpose = Purpose::Confirm {
             members,
-            present: self.cx.online_peers(),
+            present: cx.online_peers(),
             absence,
         };
-        self.begin_rotation(call, kid, purpose);
-        Ok(None)
+        self.begin_rotation(cx, call, kid, purpose);
+        Ok(true)
     }
 
-    fn check_absence(&self, absence: Absence, absent: &BTreeSet<Id>) -> Result<(), CallError> {
-        let others = absent.iter().filter(|id| **id != self.cx.me);
-        let names = Vec::from_iter(others.map(|id| self.cx.name_of(id)));
-        match absence == Absence::Fail && !names.is_empty() {
-            true => Err(Unavailability::OwnerNeedsBoards(names).into()),
-            false => Ok(()),
-        }
-    }
-
-    /// Starts a rotation that excludes `revoked`, if given. With `is_urgent`, the earlier keys
-    /// end at once, as they do in a revocation.
-    pub(in crate::board) fn rotate(
-        &mut self,
-        call: CallId,
+    /// Fails if no rotation that excludes `revoked` can begin.
+    pub(in crate::board) fn check_rotation(
+        &self,
+        cx: &Context,
         revoked: Option<Id>,
-        is_urgent: bool,
-    ) -> Result<Option<Reply>, CallError> {
-        self.cx.check_ring()?;
+    ) -> Result<(), CallError> {
+        cx.check_ring()?;
         if self.keys.is_open() {
             return Err(Rejection::NoKeyToRotate.into());
         }
         if self.rotation.is_some() {
             return Err(Unavailability::RotationInProgress.into());
         }
-        if revoked == Some(self.cx.me) {
+        if revoked == Some(cx.me) {
             return Err(Rejection::RevokesItself.into());
         }
-        if let Some(id) = revoked {
-            self.remove_from_roster(id);
-        }
+        Ok(())
+    }
+
+    /// Begins a rotation that excludes `revoked`, which has left the roster. With `is_urgent`, the
+    /// earlier keys end at once, as they do in a revocation.
+    pub(in crate::board) fn rotate(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+        revoked: Option<Id>,
+        is_urgent: bool,
+    ) {
         let kid = match is_urgent {
-            true => self.keys.begin_closed(self.cx.rng.random()),
-            false => self.keys.begin(self.cx.rng.random(), revoked),
+            true => self.keys.begin_closed(cx.rng.random()),
+            false => self.keys.begin(cx.rng.random(), revoked),
         };
         if revoked.is_some() {
-            self.keys.record_members(self.cx.member_ids());
+            self.keys.record_members(cx.member_ids());
         }
         let purpose = match revoked.is_some() || is_urgent {
             true => Purpose::Revoke,
             false => Purpose::Renew,
         };
-        self.begin_rotation(call, kid, purpose);
-        if let Some(id) = revoked {
-            self.strong.declare_lost(&mut self.cx, &id);
-        }
-        Ok(None)
+        self.begin_rotation(cx, call, kid, purpose);
     }
 
-    /// Starts distributing the next key, which is already in this board's keyring.
-    fn begin_rotation(&mut self, call: CallId, kid: Kid, purpose: Purpose) {
+    /// Waits for the online members to acknowledge the next key, which is in the keyring.
+    fn begin_rotation(&mut self, cx: &mut Context, call: CallId, kid: Kid, purpose: Purpose) {
         self.keys.sign(self.signer.as_ref());
         self.rotation = Some(Rotation {
             kid,
-            waiting: self.cx.online_peers().into_iter().collect(),
+            waiting: cx.online_peers().into_iter().collect(),
             call,
             purpose,
         });
-        self.cx.counters.count("rotations");
-        self.expel_revoked();
-        self.cx
-            .rearm(self.cx.now.time + ROTATION_TIME_MAX, Timer::Rotation);
-        self.send_next_key();
-        self.rotate_if_acked();
+        cx.counters.count("rotations");
+        cx.rearm(cx.now.time + ROTATION_TIME_MAX, Timer::Rotation);
     }
 
-    /// Removes a board from the roster, whether it is online or not.
-    fn remove_from_roster(&mut self, id: Id) {
-        let entry = self.cx.roster_entry(&id);
-        // A non-member may still hold the key: it was a member once, or was admitted elsewhere.
-        if let Some(entry) = entry.filter(|entry| entry.standing.belongs()).cloned() {
-            let standing = entry.standing.after_removal();
-            self.member
-                .change_entry(&mut self.cx, Entry { standing, ..entry });
-        }
+    /// Starts the time in which unknown members may prove the current key.
+    pub(in crate::board) fn begin_verification(&mut self, cx: &mut Context) {
+        self.verify_attempts = 0;
+        cx.rearm(cx.now.time + VERIFY_PERIOD, Timer::VerifyUnknown);
     }
 
-    /// Expels all revoked boards. They may still be members, if they were revoked by another ring
-    /// that has since merged with this one. None can return, so nothing waits for them any longer,
-    /// even if they were removed earlier.
-    pub(in crate::board) fn expel_revoked(&mut self) {
-        let revoked: Vec<Id> = self.keys.revoked().copied().collect();
-        for id in &revoked {
-            self.expel_board(*id);
-            if self.files.stop_awaiting(&mut self.cx, id) {
-                self.files.note_garbage(&mut self.cx);
-            }
+    /// Counts an attempt to verify the unknown members. Returns whether their time is over.
+    pub(in crate::board) fn count_verification(&mut self, cx: &mut Context) -> bool {
+        self.verify_attempts += 1;
+        let is_over = self.verify_attempts > VERIFY_ATTEMPTS_MAX;
+        if !is_over {
+            cx.rearm(cx.now.time + VERIFY_PERIOD, Timer::VerifyUnknown);
         }
-        self.strong.set_revoked(&mut self.cx, revoked);
+        is_over
     }
 
-    fn expel_board(&mut self, id: Id) {
-        if self.cx.phase == Phase::Joined {
-            self.remove_from_roster(id);
-        }
-        self.links.drop_link_to(&mut self.cx, &id);
-        self.cx.detector.remove(self.cx.now.time, &id);
-    }
-
-    /// Handles a revocation or a confirmation: members that joined without that knowledge are not
-    /// trusted. If `by` is a member, they are removed, and those with the current key rejoin by
-    /// themselves.
-    ///
-    /// If `by` comes from another ring, every member of this ring is unknown, and two of them would
-    /// remove each other. They get time to prove the current key instead. Links under older keys
-    /// close at once.
-    pub(in crate::board) fn verify_unknown_members(&mut self, by: Option<Id>) {
-        // A board that has just arrived from another ring is still joining.
-        let is_ours = by.is_some_and(|id| self.cx.standing_of(&id) == Some(Standing::Member));
-        for id in self.unknown_members() {
-            match is_ours {
-                true => self.expel_board(id),
-                false => self.links.drop_link_to(&mut self.cx, &id),
-            }
-        }
-        self.member.membership.verify_attempts = 0;
-        self.cx
-            .rearm(self.cx.now.time + VERIFY_PERIOD, Timer::VerifyUnknown);
-    }
-
-    /// Reconnects to unknown members, and removes those that have not proved the current key by the
-    /// last attempt. Until then two boards from another ring are unknown to each other, although
-    /// both received the key from this ring.
-    pub(in crate::board) fn on_verify_timer(&mut self) {
-        let unknown = self.unknown_members();
-        if unknown.is_empty() {
-            return;
-        }
-        self.member.membership.verify_attempts += 1;
-        let is_last = self.member.membership.verify_attempts > VERIFY_ATTEMPTS_MAX;
-        for id in unknown {
-            match is_last {
-                true => self.expel_board(id),
-                false => self.connect(&id),
-            }
-        }
-        if !is_last {
-            self.cx
-                .rearm(self.cx.now.time + VERIFY_PERIOD, Timer::VerifyUnknown);
+    /// Trusts the members under an imported key, once none of them is unknown.
+    pub(in crate::board) fn trust_known_members(&mut self, cx: &Context) {
+        if self.unknown_members(cx).is_empty() {
+            self.keys.trust_members();
         }
     }
 
-    /// Handles a link under an imported key. Before this board meets another ring, it removes the
-    /// boards that it had only paired with, or that ring would give them the key as its members.
-    pub(in crate::board) fn check_paired_members(&mut self, peer: &Id) {
-        if self.keys.awaits_members() && self.cx.phase == Phase::Joined {
-            if !self.cx.is_member(peer) {
-                self.unknown_members()
-                    .into_iter()
-                    .for_each(|id| self.expel_board(id));
-            }
-            if self.unknown_members().is_empty() {
-                self.keys.trust_members();
-            }
-        }
-    }
-
-    fn unknown_members(&self) -> Vec<Id> {
-        if self.cx.phase != Phase::Joined || self.cx.is_partial() {
+    pub(in crate::board) fn unknown_members(&self, cx: &Context) -> Vec<Id> {
+        if cx.phase != Phase::Joined || cx.is_partial() {
             return Vec::new();
         }
-        let others = self
-            .cx
-            .member_ids()
-            .into_iter()
-            .filter(|id| *id != self.cx.me);
-        others.filter(|id| self.keys.is_unknown(id)).collect()
+        let mut members = cx.member_ids();
+        members.retain(|id| *id != cx.me && self.keys.is_unknown(id));
+        members
     }
 
-    /// Handles new members: expels those that are revoked, and sends the revocation list to the
-    /// others.
-    pub(in crate::board) fn members_changed(&mut self) {
-        if self.keys.revoked().next().is_none() {
-            return;
-        }
-        self.expel_revoked();
-        let links: Vec<LinkId> = self.links.links.keys().copied().collect();
-        for id in links {
-            self.send_key(id, false);
-        }
-    }
-
-    /// Sends the next key to every member that has not acknowledged it.
-    fn send_next_key(&mut self) {
+    /// Returns the members that have not acknowledged the next key.
+    pub(in crate::board) fn unacked_members(&self) -> Vec<Id> {
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
-        let waiting: Vec<Id> = waiting.copied().collect();
-        for id in waiting {
-            let endpoint = self.cx.roster_contact(&id);
-            match (self.cx.link_to(&id), endpoint.map(|c| c.endpoint)) {
-                (Some(link), _) => self.send_key(link, false),
-                (None, Some(endpoint)) => self.links.open_link(&mut self.cx, endpoint, Some(id)),
-                (None, None) => {}
-            }
-        }
+        waiting.copied().collect()
     }
 
     /// Handles a member's acknowledgement that it has persisted a key.
@@ -425,141 +334,105 @@ impl Board {
         if let Some(rotation) = self.rotation.as_mut().filter(|it| it.kid.0 == kid) {
             rotation.waiting.remove(&from);
         }
-        self.rotate_if_acked();
     }
 
-    fn rotate_if_acked(&mut self) {
-        let all_acked = self
-            .rotation
+    /// Returns whether all online members and this board have persisted the next key.
+    pub(in crate::board) fn is_rotation_acked(&self) -> bool {
+        self.rotation
             .as_ref()
-            .is_some_and(|it| it.waiting.is_empty());
-        if all_acked && self.key_store.is_idle() {
-            self.finish_rotation();
-        }
+            .is_some_and(|it| it.waiting.is_empty())
+            && self.key_store.is_idle()
     }
 
-    /// Ends the rotation by making the next key current.
-    pub(in crate::board) fn finish_rotation(&mut self) {
+    /// Ends the rotation. Returns `None` if the keys stay as they are.
+    pub(in crate::board) fn end_rotation(&mut self, cx: &mut Context) -> Option<RotationEnd> {
         let Some(rotation) = self.rotation.take() else {
-            if self.keys.finish_interrupted(self.cx.now.time) {
-                self.keys_changed();
-            }
-            return;
+            let is_resumed = self.keys.finish_interrupted(cx.now.time);
+            return is_resumed.then_some(RotationEnd::Resumed);
         };
-        self.cx
-            .timers
-            .retain(|(_, timer)| *timer != Timer::Rotation);
+        cx.disarm(Timer::Rotation);
+        let call = rotation.call;
+        match self.conclude(cx, rotation) {
+            Ok(covered) => return Some(RotationEnd::Complete { call, covered }),
+            Err(error) => cx.out.answer(call, Err(error)),
+        }
+        None
+    }
+
+    /// Fails if the next key must stay unused. Returns the boards that a confirmation covers.
+    fn conclude(
+        &mut self,
+        cx: &mut Context,
+        rotation: Rotation,
+    ) -> Result<Option<Vec<Id>>, CallError> {
         let keyring = self.keys.keyring();
         let newest = keyring.next.as_ref().unwrap_or(&keyring.current);
         let is_renewed = matches!(rotation.purpose, Purpose::Renew);
         if !is_renewed && newest.kid() != rotation.kid {
-            self.arm_keys();
-            return self.cx.out.answer(
-                rotation.call,
-                Err(Unavailability::RotationSuperseded.into()),
-            );
+            self.arm_keys(cx);
+            return Err(Unavailability::RotationSuperseded.into());
         }
-        if let Purpose::Confirm {
+        let Purpose::Confirm {
             members,
-            present,
+            mut present,
             absence,
         } = rotation.purpose
-        {
-            if let Err(error) = self.check_absence(absence, &rotation.waiting) {
-                return self.cx.out.answer(rotation.call, Err(error));
-            }
-            if self.cx.member_ids() != members {
-                // A new member would receive the key without the owner having checked it. The next
-                // key stays unused, as if this board had stopped halfway.
-                return self
-                    .cx
-                    .out
-                    .answer(rotation.call, Err(Rejection::MembersChanged.into()));
-            }
-            self.keys.confirm();
-            if !self.cx.is_partial() {
-                // A board that was just unplugged still counts as online.
-                let acked = present
-                    .into_iter()
-                    .filter(|id| !rotation.waiting.contains(id));
-                self.cover_only(acked.chain([self.cx.me]).collect());
-            }
+        else {
+            return Ok(None);
+        };
+        check_absence(cx, absence, &rotation.waiting)?;
+        if cx.member_ids() != members {
+            // A new member would receive the key without the owner having checked it. The next key
+            // stays unused, as if this board had stopped halfway.
+            return Err(Rejection::MembersChanged.into());
         }
-        if self.keys.advance(self.cx.now.time) {
-            self.keys_changed();
-        }
-        self.answer_when_stored(rotation.call);
+        self.keys.confirm();
+        // A board that was just unplugged still counts as online.
+        present.retain(|id| !rotation.waiting.contains(id));
+        present.push(cx.me);
+        Ok((!cx.is_partial()).then_some(present))
     }
 
-    /// Makes these boards the members of the confirmed ring, and removes all others.
-    fn cover_only(&mut self, covered: Vec<Id>) {
-        for id in self.cx.member_ids() {
-            if !covered.contains(&id) {
-                self.expel_board(id);
-            }
-        }
+    /// Makes the next key current. Returns whether there was one.
+    pub(in crate::board) fn advance_key(&mut self, cx: &Context) -> bool {
+        self.keys.advance(cx.now.time)
+    }
+
+    /// Makes these boards the members of the confirmed ring, and closes the links of all others.
+    pub(in crate::board) fn cover_only(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        covered: Vec<Id>,
+    ) {
         self.keys.record_members(covered);
-        self.drop_excluded_links(None, false);
+        self.drop_excluded_links(cx, links, None, false);
     }
 
-    /// Parts from the boards that this one had paired with, after a ring has accepted only it.
-    ///
-    /// If that is its own ring, which was confirmed without it, this board returns like any removed
-    /// member. Its records are then that ring's, and not those of a newcomer. Otherwise, or if it
-    /// has removed members of that ring, it gives up its roster.
-    pub(in crate::board) fn leave_paired_boards(&mut self, key_link: LinkId) {
-        let is_same_ring = (self.links.session(key_link)).is_some_and(|it| it.is_same_ring);
-        let mut entries = self.cx.roster.iter().flat_map(|it| it.state().entries);
-        let has_removed = entries.any(|it| !it.standing.belongs() && !self.keys.is_unknown(&it.id));
-        let absent = self.unknown_members();
-        // A returning board drops a record that a witness lacks. If all replicas of a key were left
-        // out together, a member that never had the key would pass for such a witness.
-        let has_witnesses = absent.is_empty() || self.cx.is_fully_replicated();
-        if is_same_ring && has_witnesses && !has_removed && self.keys.was_left_out(&self.cx.me) {
-            for id in absent {
-                self.expel_board(id);
-            }
-        } else if is_same_ring {
-            if has_removed {
-                self.strong.retire_own_log_when_loaded(&mut self.cx);
-            }
-            self.leave_side(&[]);
-        } else {
-            self.member.yield_cluster(&mut self.cx);
-        }
-    }
-
-    /// Handles a change of this board's keys. Linked boards are informed, and pairing links are
-    /// reopened once the keyring is persisted.
-    pub(in crate::board) fn keys_changed(&mut self) {
-        self.broadcast_key();
-        self.keys_changed_quietly();
-    }
-
-    /// Like [`Board::keys_changed`], for changes that other boards learn from another source.
-    pub(in crate::board) fn keys_changed_quietly(&mut self) {
-        self.expel_revoked();
-        self.arm_keys();
-    }
-
-    fn arm_keys(&mut self) {
+    pub(in crate::board) fn arm_keys(&mut self, cx: &mut Context) {
         if self.rotation.is_none() && self.keys.keyring().next.is_some() {
-            self.cx
-                .rearm(self.cx.now.time + 2 * ROTATION_TIME_MAX, Timer::Rotation);
+            cx.rearm(cx.now.time + 2 * ROTATION_TIME_MAX, Timer::Rotation);
         }
         if let Some(due) = self.keys.poll_timeout() {
-            self.cx.rearm(
-                due.max(self.cx.now.time + Duration::from_secs(1)),
-                Timer::Keys,
-            );
+            let earliest = cx.now.time + Duration::from_secs(1);
+            cx.rearm(due.max(earliest), Timer::Keys);
         }
     }
 
     /// Expires the previous key when it is due, and closes the links that were made under it.
-    pub(in crate::board) fn on_keys_timer(&mut self) {
-        if self.keys.handle_timeout(self.cx.now.time) {
-            self.drop_stale_links();
+    pub(in crate::board) fn on_keys_timer(&mut self, cx: &mut Context, links: &mut Links) {
+        if self.keys.handle_timeout(cx.now.time) {
+            self.drop_stale_links(cx, links);
         }
-        self.arm_keys();
+        self.arm_keys(cx);
+    }
+}
+
+fn check_absence(cx: &Context, absence: Absence, absent: &BTreeSet<Id>) -> Result<(), CallError> {
+    let others = absent.iter().filter(|id| **id != cx.me);
+    let names = Vec::from_iter(others.map(|id| cx.name_of(id)));
+    match absence == Absence::Fail && !names.is_empty() {
+        true => Err(Unavailability::OwnerNeedsBoards(names).into()),
+        false => Ok(()),
     }
 }

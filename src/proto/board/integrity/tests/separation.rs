@@ -244,7 +244,8 @@ impl House {
     /// Accepts the other side as often as the owner is asked.
     fn accept(&mut self, kept: usize) {
         let at = self.sides[kept].boards[0];
-        let waiting = self.world.board(at).separated_boards().next();
+        let board = self.world.board(at);
+        let waiting = board.trust.separated_boards(&board.cx).next();
         if let Some(id) = waiting.map(|it| it.id) {
             println!("{:?}: {at} accepts {id:?}", self.world.now);
             attempt(&mut self.world, at, Call::Accept { id });
@@ -457,7 +458,8 @@ fn owner_who_accepts_on_both_sides_at_once_gets_one_ring_with_all_files() {
         let all = Vec::from_iter(0..house.world.nodes.len());
         for (kept, search) in [0, 1].into_iter().cycle().zip(1..=SEARCHES_MAX * 2) {
             let at = house.sides[kept].boards[0];
-            let waiting = house.world.board(at).separated_boards().next();
+            let board = house.world.board(at);
+            let waiting = board.trust.separated_boards(&board.cx).next();
             if let Some(id) = waiting.map(|it| it.id) {
                 house.world.call(at, Call::Accept { id });
             }

@@ -79,7 +79,7 @@ fn board_that_missed_two_rotations_never_locks_its_peer_out() {
     world.start(1);
     for _ in 0..50_000 {
         world.run_for(SECOND / 10_000);
-        assert!(!world.board(0).is_out());
+        assert!(!world.board(0).trust.is_out());
     }
     assert!(world.is_converged(&[0, 1]));
 }

@@ -6,7 +6,7 @@
 //! tells it whose keys are the newest.
 //!
 //! The log of a board that has yielded its identity to a clone is retired in the same way, and so
-//! is that of a board that parts from its side of a ring (`board/separation`).
+//! is that of a board that parts from its side of a ring (`trust/separation`).
 
 use std::time::Duration;
 
