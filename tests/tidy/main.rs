@@ -231,15 +231,13 @@ fn every_mutant_still_applies() {
         .map(|it| it.unwrap().path());
     for path in paths.filter(|it| it.extension().is_some()) {
         let patch = fs::read_to_string(&path).unwrap();
-        let (file, hunk) = patch
-            .split_once("+++ b/")
-            .unwrap()
-            .1
-            .split_once('\n')
-            .unwrap();
-        let before = Vec::from_iter(hunk.lines().filter_map(|it| it.strip_prefix([' ', '-'])));
-        let source = fs::read_to_string(root.join(file)).unwrap();
-        assert!(source.contains(&before.join("\n")), "{path:?} is outdated");
+        for section in patch.split("--- a/").skip(1) {
+            let (_, section) = section.split_once("+++ b/").unwrap();
+            let (file, hunk) = section.split_once('\n').unwrap();
+            let before = Vec::from_iter(hunk.lines().filter_map(|it| it.strip_prefix([' ', '-'])));
+            let source = fs::read_to_string(root.join(file)).unwrap();
+            assert!(source.contains(&before.join("\n")), "{path:?} is outdated");
+        }
     }
 }
 

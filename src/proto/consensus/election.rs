@@ -8,7 +8,6 @@ use roundel_base::strong::{Ballot, Command, Entry, LogPosition, Voter};
 use roundel_wire::peer::strong::Consensus;
 
 use super::leader::LeaderState;
-use super::safety::{SafetyRule, is_enforced};
 use super::voters::Quorum;
 use super::{Election, Event, Group, Role};
 
@@ -149,8 +148,7 @@ impl Group {
         let end = log.end();
         let counts = |voter: &Voter| {
             let vote = votes.get(voter);
-            *voter == me
-                || vote.is_some_and(|vote| vote.end <= end || !is_enforced(SafetyRule::NoneAhead))
+            *voter == me || vote.is_some_and(|vote| vote.end <= end)
         };
         // The quorum is that of the log that it would lead with, not of the one that it had.
         if !log.voters().0.is_quorum(counts) || end < self.floor {

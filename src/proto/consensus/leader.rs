@@ -9,7 +9,6 @@ use roundel_base::limit;
 use roundel_base::strong::{Command, Entry, LogId, Voter, Voters};
 use roundel_wire::peer::strong::Consensus;
 
-use super::safety::{SafetyRule, is_enforced};
 use super::voters::Quorum;
 use super::{Event, Group, Role};
 
@@ -330,14 +329,10 @@ impl Group {
             return;
         };
         let me = self.voter();
-        let (end, durable) = (self.log.end(), self.writes.end());
+        let durable = self.writes.end();
         // The durable position may belong to entries that are no longer in this log.
         let is_durable = self.log.ballot(durable.place) == Some(durable.ballot);
-        let own = match is_enforced(SafetyRule::OwnCopyDurable) {
-            true if is_durable => durable.place,
-            true => 0,
-            false => end.place,
-        };
+        let own = if is_durable { durable.place } else { 0 };
         let copies = |voter: &Voter| match *voter == me {
             true => own,
             false => leader.matched.get(voter).copied().unwrap_or_default(),
@@ -350,7 +345,6 @@ impl Group {
             let has = |voter: &Voter| copies(voter) >= *index;
             // An entry of an older ballot can still be overwritten by a later ballot.
             let is_own = self.log.ballot(*index) == Some(self.promised);
-            let is_own = is_own || !is_enforced(SafetyRule::OwnBallotCounted);
             *index > self.commit_index
                 && is_own
                 && voters.is_quorum(has)
@@ -386,7 +380,7 @@ impl Group {
             let is_confirmed = confirmed_round == Some(round)
                 || voters.is_quorum(|voter| *voter == me || answered(voter));
             let is_current = self.commit_index > leader.start_index && is_confirmed;
-            if !is_current && is_enforced(SafetyRule::ReadsConfirmed) {
+            if !is_current {
                 break;
             }
             confirmed_round = Some(round);

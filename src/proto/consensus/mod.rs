@@ -23,7 +23,6 @@ mod election;
 mod follower;
 mod leader;
 mod log;
-mod safety;
 pub mod state;
 #[cfg(test)]
 mod tests;

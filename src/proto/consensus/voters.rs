@@ -3,8 +3,6 @@
 use roundel_base::id::Id;
 use roundel_base::strong::{Voter, Voters};
 
-use super::safety::{SafetyRule, is_enforced};
-
 /// Quorum checks on the voters of a log.
 pub(super) trait Quorum {
     /// Whether the voters that satisfy `has` may commit and elect a leader.
@@ -24,13 +22,11 @@ impl Quorum for Voters {
             let count = voters.iter().filter(|voter| has(voter)).count();
             match voters {
                 // If either could commit alone, the two could commit different entries.
-                [casting, _] if is_enforced(SafetyRule::CastingVote) => has(casting),
-                [_, _] => count > 0,
+                [casting, _] => has(casting),
                 _ => count > voters.len() / 2,
             }
         };
-        let is_settled = self.before.is_empty() || !is_enforced(SafetyRule::BothMajorities);
-        is_majority(&self.now) && (is_settled || is_majority(&self.before))
+        is_majority(&self.now) && (self.before.is_empty() || is_majority(&self.before))
     }
 
     fn is_redundant(&self, has: impl Fn(&Voter) -> bool) -> bool {

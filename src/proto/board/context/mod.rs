@@ -14,7 +14,6 @@ pub(in crate::board) mod pace;
 mod pair;
 mod pending;
 mod record_walk;
-pub(in crate::board) mod rule;
 pub(in crate::board) mod spin_up;
 mod sync_state;
 
@@ -23,7 +22,6 @@ pub(in crate::board) use data::{AsideReason, DataEvent, DataLoad, DataStore, For
 pub(in crate::board) use notice::{JoinRequest, Notice, StrongPage};
 pub(in crate::board) use pair::{ALONE_TIME, Lone, lone_digest};
 pub(in crate::board) use record_walk::RecordWalk;
-pub(in crate::board) use rule::Rule;
 pub(in crate::board) use sync_state::{Leaving, PartitionRecord};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

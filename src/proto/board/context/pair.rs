@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Context, Rule};
+use super::Context;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::member::Standing;
@@ -101,10 +101,7 @@ impl Context {
     /// Returns the survivor, if it is the only replica of the files.
     pub(in crate::board) fn mandated_survivor(&self) -> Option<Id> {
         let is_mandated = matches!(self.pair.state, PairState::Mandated(_));
-        let lone = self
-            .pair
-            .lone
-            .filter(|_| is_mandated || !Rule::ListingNeedsMandate.is_enforced());
+        let lone = self.pair.lone.filter(|_| is_mandated);
         lone.map(|it| it.survivor)
     }
 
@@ -130,9 +127,7 @@ impl Context {
         {
             self.pair.written_without = Some(peer);
             self.pair.compared.clear();
-            if Rule::LoneWritesAreStored.is_enforced() {
-                batch.changes.insert(0, self.written_meta());
-            }
+            batch.changes.insert(0, self.written_meta());
             self.notify(super::Notice::Pair);
         }
     }

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use super::own::uses_own_keys;
-use crate::board::context::Rule;
 use crate::board::{Board, Phase};
 use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::{Call, CallError, StrongCall};
@@ -69,8 +68,7 @@ impl Board {
 
     fn is_naming_buckets(&self) -> bool {
         let data = &self.cx.data;
-        (data.is_importing || self.cx.now.time < data.renamed_until)
-            && Rule::ImportStopsFileWrites.is_enforced()
+        data.is_importing || self.cx.now.time < data.renamed_until
     }
 
     /// Returns the activity if it refuses calls. Every call asks, so this visits no member.

@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::{Files, delay};
-use crate::board::context::{Context, LoadPurpose, Notice, Phase, Rule, StorePurpose};
+use crate::board::context::{Context, LoadPurpose, Notice, Phase, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
@@ -180,9 +180,7 @@ impl Files {
             (Step::Scanning(letter), Ok(Loaded::Page { items, next })) => {
                 let is_live = LETTERS[*letter] != ASIDE;
                 for item in &items {
-                    if is_live
-                        || (!cx.data.keeps_blocks_apart && Rule::FreeingScansAside.is_enforced())
-                    {
+                    if is_live || !cx.data.keeps_blocks_apart {
                         cx.files.note_item(&item.key, item.record.value.as_ref());
                     }
                 }

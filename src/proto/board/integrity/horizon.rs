@@ -22,7 +22,7 @@
 //! Only a witness proves a removal. Any other replica that lacks a record may be blank or behind.
 
 use super::{Integrity, replica_count};
-use crate::board::context::{AsideReason, Context, Phase, Rule};
+use crate::board::context::{AsideReason, Context, Phase};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Finding, Probe};
 use roundel_base::limit;
@@ -56,8 +56,7 @@ impl Testimony {
 impl Integrity {
     /// Ends the horizon for a board that has gone offline.
     pub(super) fn end_horizon(&mut self, cx: &mut Context, id: &Id) {
-        if self.ledger.horizons.get(id) == Some(&IN_SYNC) && Rule::HorizonEndsOffline.is_enforced()
-        {
+        if self.ledger.horizons.get(id) == Some(&IN_SYNC) {
             self.ledger.horizons.insert(*id, cx.clock.high_water());
             self.save(cx);
         }
@@ -77,7 +76,7 @@ impl Integrity {
     pub(super) fn end_all_horizons(&mut self, stamp: Stamp) -> bool {
         let mut has_changed = false;
         for horizon in self.ledger.horizons.values_mut() {
-            if *horizon == IN_SYNC && Rule::HorizonEndsOffline.is_enforced() {
+            if *horizon == IN_SYNC {
                 (*horizon, has_changed) = (stamp, true);
             }
         }
@@ -202,7 +201,7 @@ impl Integrity {
     pub(super) fn note_admission(&mut self, cx: &mut Context) {
         let needs_witness = self.ledger.undecided.is_some() || self.ledger.unrepaired.is_some();
         if needs_witness && cx.phase == Phase::Joined && self.is_new_here(cx) {
-            self.ledger.was_taken_for_new = Rule::AdmissionIsRemembered.is_enforced();
+            self.ledger.was_taken_for_new = true;
             self.ledger.is_only_rolled_back = false;
             self.save(cx);
         }
@@ -241,10 +240,7 @@ impl Integrity {
             Some((board, until)) => (self.inherited_testimony(cx, id, &board), Some(until)),
             None => (self.testimony(cx, id), self.confirmed_by(cx, id)),
         };
-        match (
-            says,
-            confirmed.filter(|_| Rule::HorizonNeedsConfirmation.is_enforced()),
-        ) {
+        match (says, confirmed) {
             (Testimony::Until(horizon), Some(until)) => Testimony::Until(horizon.min(until)),
             _ => says,
         }

@@ -9,7 +9,7 @@
 
 use super::aside::{compare_again, is_member};
 use super::{Integrity, Retry};
-use crate::board::context::{Context, DataLoad, LoadPurpose, Notice, Rule};
+use crate::board::context::{Context, DataLoad, LoadPurpose, Notice};
 use roundel_base::integrity::{Finding, ScrubStep};
 use roundel_base::store::{Load, Loaded, StoreError};
 
@@ -53,8 +53,7 @@ impl Integrity {
         {
             let separates = self.ledger.undecided.is_none()
                 && self.ledger.kept_until.is_some()
-                && cx.is_fully_replicated()
-                && Rule::KeptBlocksStayLocal.is_enforced();
+                && cx.is_fully_replicated();
             (kept.is_requested, kept.running) = (false, Some(separates));
             cx.load(
                 Load::Scrub(ScrubStep::KeptBlocks(separates)),

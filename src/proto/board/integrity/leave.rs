@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::survey::Purpose;
 use super::{Integrity, Retry};
-use crate::board::context::{Context, Leaving, Notice, Rule};
+use crate::board::context::{Context, Leaving, Notice};
 use roundel_base::call::Unavailability;
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, Finding};
@@ -35,7 +35,7 @@ impl Integrity {
     /// Starts the check. [`Notice::ReceiversChecked`] has its result.
     pub(in crate::board) fn check_receivers(&mut self, cx: &mut Context) {
         let is_for_good = matches!(cx.leaving, Leaving::HandingOff(Some(_)));
-        let action = match is_for_good && Rule::LeaveIsVerified.is_enforced() {
+        let action = match is_for_good {
             true => Action::Scrub,
             false => Action::ProbeWrite,
         };

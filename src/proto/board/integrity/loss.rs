@@ -17,7 +17,7 @@ use super::aside::{Goal, is_member};
 use super::horizon::Testimony;
 use super::ledger::Cause;
 use super::{Integrity, KEEP_HOURS, Retry};
-use crate::board::context::{Context, Notice, Rule, StorePurpose};
+use crate::board::context::{Context, Notice, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::integrity::{DiskEvent, Dismissal, ScrubStep};
 use roundel_base::store::Batch;
@@ -34,9 +34,7 @@ impl Integrity {
         ledger.damage_count += u64::from(ledger.unrepaired.is_none());
         ledger.unrepaired.get_or_insert(cx.clock.high_water());
         ledger.damage_kept_until = Some(ledger.hours + KEEP_HOURS);
-        if Rule::LossResetsHorizons.is_enforced() {
-            ledger.horizons.clear();
-        }
+        ledger.horizons.clear();
         self.scrub.widen(cx, &mut ledger.scrub);
         self.save(cx);
     }
@@ -159,7 +157,7 @@ impl Integrity {
         let ledger = &self.ledger;
         let has_lost = ledger.has_lost && ledger.damage_kept_until.is_some();
         let is_open = ledger.undecided.is_some() || ledger.unrepaired.is_some();
-        is_open || self.is_taking_over() || (has_lost && Rule::LossHoldsBlocks.is_enforced())
+        is_open || self.is_taking_over() || has_lost
     }
 
     /// Stops reporting a past event. Whatever is kept for a recovery stays for its full time.

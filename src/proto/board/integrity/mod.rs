@@ -158,7 +158,7 @@ impl Integrity {
         }
         self.save(cx);
         self.audit.restore(cx, metas.get(META_LOST_FILES));
-        self.scrub.start(cx, &mut self.ledger.scrub);
+        self.scrub.start(cx);
         cx.load(aside::page_after(None), LoadPurpose::Data(DataLoad::Start));
         self.probe(cx, Probe::Space);
         self.publish_flags(cx);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Integrity;
 use super::aside::Goal;
-use crate::board::context::{Context, DataLoad, LoadPurpose, Phase, Rule};
+use crate::board::context::{Context, DataLoad, LoadPurpose, Phase};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, DataState, DiskState, Finding, Probe};
 use roundel_base::limit;
@@ -77,7 +77,7 @@ impl Reports {
     }
 
     pub(super) fn note_fault(&mut self, cx: &Context, reason: &str) {
-        self.fault = Rule::ProbeCanFail.is_enforced().then(|| shortened(reason));
+        self.fault = Some(shortened(reason));
         self.next_probe = Some(cx.now.time + REPROBE_INTERVAL);
     }
 
@@ -168,9 +168,7 @@ impl Integrity {
             Err(error) => reports.note_fault(cx, &error.to_string()),
         }
         for request in self.reports.probing.take().unwrap_or_default() {
-            if Rule::ProbeIsAnswered.is_enforced() {
-                self.answer(cx, &request);
-            }
+            self.answer(cx, &request);
         }
         if let Some(level) = self.reports.queued.0.take() {
             self.probe(cx, level);

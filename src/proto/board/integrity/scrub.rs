@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{HOUR, Integrity};
-use crate::board::context::{Context, DataLoad, LoadPurpose, Rule};
+use crate::board::context::{Context, DataLoad, LoadPurpose};
 use roundel_base::integrity::{Probe, ScrubStep};
 use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::time::Time;
@@ -78,11 +78,8 @@ pub(super) struct Scrub {
 }
 
 impl Scrub {
-    pub(super) fn start(&mut self, cx: &Context, position: &mut Position) {
+    pub(super) fn start(&mut self, cx: &Context) {
         (self.next_burst, self.saved_at) = (cx.now.time + HOUR, cx.now.time);
-        if position.step.is_some() && !Rule::CursorIsStored.is_enforced() {
-            position.begin_pass();
-        }
     }
 
     pub(super) fn due(&self) -> Option<Time> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::aside::is_member;
 use super::lookup::{KEYS_MAX, Lookup};
-use crate::board::context::{Context, DataLoad, DataStore, LoadPurpose, Rule, StorePurpose};
+use crate::board::context::{Context, DataLoad, DataStore, LoadPurpose, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::object::key;
@@ -57,8 +57,7 @@ impl Shed {
             let holders = answers
                 .iter()
                 .filter(|it| it.1.version().is_some() && keepers.contains(&it.0));
-            is_settled
-                && (holders.count() >= REPLICAS_MIN || !Rule::SheddingNeedsReplicas.is_enforced())
+            is_settled && holders.count() >= REPLICAS_MIN
         });
         let changes = Vec::from_iter(confirmed.map(|it| it.0));
         if !changes.is_empty() {

@@ -13,7 +13,6 @@
 
 use super::horizon::Testimony;
 use super::lookup::Answer;
-use crate::board::context::Rule;
 use roundel_base::item::Record;
 use roundel_base::merge;
 
@@ -35,8 +34,8 @@ pub(super) fn judge(record: &Record, replicas: &[(Answer, Testimony)], is_future
     let version = &record.version;
     let mut stored = replicas.iter().filter_map(|(answer, _)| answer.version());
     let has_other = stored.clone().next().is_some();
-    let has_witness = Rule::WitnessProvesRemoval.is_enforced()
-        && (replicas.iter()).any(|(it, says)| *it != Answer::Unknown && says.covers(version.stamp));
+    let has_witness =
+        (replicas.iter()).any(|(it, says)| *it != Answer::Unknown && says.covers(version.stamp));
     let is_silent = |(answer, says): &(Answer, Testimony)| {
         *answer == Answer::Unknown || *says == Testimony::Unknown
     };

@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::board::context::Rule;
 use crate::board::outbox::LinkId;
 use roundel_base::integrity::{Checkpoint, META_LINEAGE};
 use roundel_base::member::IncarnationId;
@@ -215,7 +214,7 @@ impl Member {
             .as_ref()
             .is_some_and(|it| !it.contains(&from));
         let serves = cx.phase == Phase::Joined && cx.is_member(&cx.me) && !cx.is_leaving();
-        if !is_first || is_expected || !Rule::LineageIsChecked.is_enforced() {
+        if !is_first || is_expected {
             lineage.renew(cx);
         } else if serves && (cx.is_own_ring(&seen.ring) || cx.is_member(&from)) {
             self.membership.had_others = true;

@@ -11,7 +11,6 @@
 //! (`census.rs`).
 
 use super::*;
-use crate::board::context::Rule;
 use roundel_base::call::RemovalProgress;
 
 /// Number of boards on each side of an offline board that vote in mode `partial`. Each of them
@@ -22,9 +21,7 @@ const ELECTORS_PER_SIDE: usize = limit::NEIGHBOURS_PER_SIDE / 2;
 /// boards, as far as this one can tell.
 fn is_dispensable(cx: &Context, board: &Id) -> bool {
     let has_no_sole_block = (cx.data.dispensable.as_ref()).is_none_or(|it| it.contains(board));
-    !cx.is_storage_member(board)
-        || (has_no_sole_block && cx.only_holders(*board).is_none())
-        || !Rule::SoleHolderStays.is_enforced()
+    !cx.is_storage_member(board) || (has_no_sole_block && cx.only_holders(*board).is_none())
 }
 
 impl Member {

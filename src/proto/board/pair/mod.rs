@@ -39,7 +39,7 @@ mod watch;
 
 use std::time::Duration;
 
-use super::context::{Context, Notice, Phase, Rule, Timer};
+use super::context::{Context, Notice, Phase, Timer};
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
@@ -125,7 +125,7 @@ impl Pair {
                 || cx.phase != Phase::Joined
                 || self.is_in_the_way(cx, peer);
             if std::mem::replace(&mut self.has_resigned, has_resigned) != has_resigned
-                || (has_stalled && Rule::StallEndsPairing.is_enforced())
+                || has_stalled
             {
                 self.start_waiting(cx);
             }
@@ -300,8 +300,7 @@ impl Pair {
 
     /// Returns the peer's round in which it was sent everything.
     fn sent_for(&self) -> Option<u64> {
-        let is_done =
-            |it: &(u64, Sync)| it.1 == Sync::Done || !Rule::PairingNeedsSync.is_enforced();
+        let is_done = |it: &(u64, Sync)| it.1 == Sync::Done;
         self.sync.filter(is_done).map(|it| it.0)
     }
 
@@ -315,7 +314,7 @@ impl Pair {
         let may_pair = self.is_enabled(cx)
             && is_intact(cx)
             && self.stored.mandate.is_none()
-            && !(theirs.has_mandate && Rule::MandateEndsPairing.is_enforced())
+            && !theirs.has_mandate
             && (has_received || !theirs.has_written);
         self.is_paired = may_pair && (self.is_paired || has_received);
     }

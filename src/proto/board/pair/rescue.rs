@@ -28,7 +28,7 @@ use std::time::Duration;
 use super::conflict::{Copies, copy_name, has_content, object_of};
 use super::{Pair, is_intact};
 use crate::board::context::{
-    CallPurpose, Context, DataEvent, LoadPurpose, Notice, Phase, Rejoin, Rule, StorePurpose,
+    CallPurpose, Context, DataEvent, LoadPurpose, Notice, Phase, Rejoin, StorePurpose,
 };
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key, Record};
@@ -112,7 +112,7 @@ impl Pair {
     /// Returns whether files need a comparison before they are exchanged, and the board for it.
     fn rescue_partner(&self, cx: &Context) -> Option<Option<(Id, Writer)>> {
         // A board that sets its records aside exchanges none.
-        if !Rule::FileBeatsRemoval.is_enforced() || cx.rejoin == Rejoin::Discarding {
+        if cx.rejoin == Rejoin::Discarding {
             return None;
         } else if cx.is_rejoining() {
             return partner_for_rejoin(cx);
@@ -306,10 +306,7 @@ impl Comparison {
                     && version.stamp.wall_ms() + GUESS_ERROR_MS_MAX > known.wall_ms()
             }
         };
-        is_unseen
-            && winner.version > version
-            && winner.value.is_some()
-            && Rule::UnorderedSavesAreKept.is_enforced()
+        is_unseen && winner.version > version && winner.value.is_some()
     }
 
     /// Returns the records to add for a page, and the number of removed files that come back.

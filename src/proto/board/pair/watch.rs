@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use crate::board::context::{Context, Rule};
+use crate::board::context::Context;
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
 use roundel_base::pair::{RouterQuery, RouterReply};
@@ -131,9 +131,7 @@ impl Watch {
             self.probed = self.asked.filter(|_| is_probe).or(self.probed);
         }
         let is_unreachable = !cx.is_online(&peer) && !cx.is_linked(&peer);
-        if now.since(self.peer_heard.max(self.router_heard)) >= CUT_OFF_TIME
-            && Rule::MandateNeedsRouter.is_enforced()
-        {
+        if now.since(self.peer_heard.max(self.router_heard)) >= CUT_OFF_TIME {
             Verdict::CutOff
         } else if now.since(self.peer_heard) >= DEAD_TIME && is_unreachable {
             Verdict::Dead

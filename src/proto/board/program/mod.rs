@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::context::{Context, Phase, Rule, StorePurpose, Timer};
+use super::context::{Context, Phase, StorePurpose, Timer};
 use crate::program::Definitions;
 use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
@@ -182,11 +182,7 @@ impl ProgramReplica {
     /// Drops the program of a side that another side of the ring has accepted. What it has revoked
     /// stays revoked.
     pub(super) fn keep_revocations(&mut self, cx: &mut Context) {
-        if !Rule::PartingKeepsRevocations.is_enforced() {
-            self.drop_all(cx);
-        } else if Rule::PartingDropsProgram.is_enforced() {
-            self.reduce(cx, &|it| it.retain_with_revocations(&outlasts_ring));
-        }
+        self.reduce(cx, &|it| it.retain_with_revocations(&outlasts_ring));
     }
 
     pub(super) fn credentials(&self) -> Vec<CredentialState> {

@@ -71,12 +71,9 @@ impl Repair {
         };
         discard.found = true;
         cx.notify(Notice::Data(DataEvent::SetAside(newest)));
-        let changes = heads.into_iter().map(|(key, Head { version, .. })| {
-            match Rule::SetAside.is_enforced() {
-                true => Change::SetAside { key, version },
-                false => Change::Drop { key, version },
-            }
-        });
+        let changes = heads
+            .into_iter()
+            .map(|(key, Head { version, .. })| Change::SetAside { key, version });
         let batch = Batch {
             changes: changes.collect(),
             high_water: None,

@@ -50,7 +50,7 @@ use self::difference::Difference;
 use self::item::OfferedItem;
 use super::context::{
     AcceptedWrite, AsideReason, BOOTSTRAP_PERIOD, Context, DataEvent, LoadPurpose, Notice, Phase,
-    Rejoin, Rule, StorePurpose, Timer,
+    Rejoin, StorePurpose, Timer,
 };
 use crate::placement::View;
 use roundel_base::cell::CellSet;

@@ -19,7 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Trust;
-use crate::board::context::{Context, Phase, Rule, StorePurpose, Timer};
+use crate::board::context::{Context, Phase, StorePurpose, Timer};
 use crate::board::link::{Links, State};
 use crate::board::outbox::LinkId;
 use crate::keyring::Admission;
@@ -95,7 +95,6 @@ pub(super) fn needs_sides(mine: &Hello, theirs: &Hello) -> bool {
         && mine.contact.id != theirs.contact.id
         && lists(PROTOCOL) == [true; 2]
         && lists(FEATURE_REMOVALS).contains(&true)
-        && Rule::SidesAreCompared.is_enforced()
 }
 
 /// Meetings.
@@ -262,7 +261,7 @@ impl Trust {
 
     /// Returns whether this board leaves the ring's address and all writes to the other ring.
     pub(in crate::board) fn awaits_choice(&self, cx: &Context) -> bool {
-        self.meetings(cx).any(|it| it.1.is_outranked) && Rule::LowerRankWaits.is_enforced()
+        self.meetings(cx).any(|it| it.1.is_outranked)
     }
 
     /// Returns whether this board has just parted from the side of a hello's sender. It must not

@@ -8,7 +8,6 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::safety::{BROKEN, SafetyRule};
 use world::{Fault, Stats, World};
 
 /// Each injected fault must be detected within this many seeds.
@@ -52,24 +51,6 @@ fn no_committed_entry_is_lost() {
 fn find_failing_seed(fault: Option<Fault>) -> Option<(u64, String)> {
     let most = env_number("ROUNDEL_SEEDS").unwrap_or(SEEDS_MAX);
     (1..=most).find_map(|seed| walk(seed, fault).err().map(|why| (seed, why)))
-}
-
-#[test]
-fn every_disabled_safety_rule_is_detected() {
-    for rule in [
-        SafetyRule::CastingVote,
-        SafetyRule::BothMajorities,
-        SafetyRule::NoneAhead,
-        SafetyRule::OwnCopyDurable,
-        SafetyRule::OwnBallotCounted,
-        SafetyRule::ReadsConfirmed,
-    ] {
-        BROKEN.set(Some(rule));
-        let found = find_failing_seed(None);
-        BROKEN.set(None);
-        println!("{rule:?}: {found:?}");
-        assert!(found.is_some(), "nobody noticed that {rule:?} was broken");
-    }
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub(super) use self::stage::Stage;
 use super::Integrity;
 use super::horizon::IN_SYNC;
 use super::lookup::Answer;
-use crate::board::context::{AsideReason, Context, Rule};
+use crate::board::context::{AsideReason, Context};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::ClusterId;
@@ -160,7 +160,6 @@ impl Integrity {
 
     /// Records up to when the ring that this board is to join has had its records.
     pub(in crate::board) fn note_parting(&mut self, cx: &mut Context, horizon: Option<Stamp>) {
-        let horizon = horizon.filter(|_| Rule::PartedBucketsAreCompared.is_enforced());
         self.ledger.parted_at = Some(horizon.unwrap_or(Stamp(0)));
         self.save(cx);
     }
@@ -178,7 +177,6 @@ impl Integrity {
             _ => ledger.import.home.is_some() || origin.is_some_and(|it| Some(it) != ring),
         };
         let home = ledger.import.home_until(cx.ring_id());
-        let home = home.filter(|_| Rule::ReturnSetsAside.is_enforced());
         is_outside.then(|| home.unwrap_or(Stamp(0)))
     }
 

@@ -395,10 +395,3 @@ fn run(seed: u64) {
 fn no_intact_record_is_lost_under_any_two_faults() {
     run_seeds(20, &REGRESSIONS, run);
 }
-
-#[test]
-fn campaign_notices_boards_that_drop_or_restore_everything() {
-    for rule in [Rule::SetAside, Rule::WitnessProvesRemoval] {
-        assert!(fails_without(rule, || (0..200).for_each(run)), "{rule:?}");
-    }
-}

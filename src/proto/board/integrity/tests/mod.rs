@@ -1,7 +1,6 @@
 //! Tests of integrity with boards in memory: `scenario` has chosen faults, and `campaign` has pairs
 //! of faults drawn from a seed. `returns` and `copies` do the same for old and small disks.
-//! `blank` replaces a dead disk, and `separation` removes boards by hand. They are unit tests so
-//! that they can disable a [`Rule`].
+//! `blank` replaces a dead disk, and `separation` removes boards by hand.
 
 mod blank;
 mod campaign;
@@ -14,8 +13,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::board::context::Rule;
-use crate::board::context::rule::BROKEN;
 use crate::board::world::{MemoryStore, World};
 use roundel_base::call::{Call, CallError, Consistency, Reply};
 use roundel_base::health::Problem;
@@ -154,17 +151,11 @@ fn lose_record(world: &mut World, board: usize, key: &Key) {
     world.damage(board, store);
 }
 
-/// Returns whether a test fails while a rule is disabled.
-fn fails_without(rule: Rule, test: fn()) -> bool {
-    BROKEN.set(Some(rule));
-    let has_failed = std::panic::catch_unwind(test).is_err();
-    BROKEN.set(None);
-    has_failed
-}
-
 /// Runs `count` seeds and the regressions, 10,000 with `ROUNDEL_LONG`, or only `ROUNDEL_SEED`.
+/// `ROUNDEL_SEEDS` sets another count.
 fn run_seeds(count: u64, regressions: &[u64], run: fn(u64)) {
     let count = std::env::var_os("ROUNDEL_LONG").map_or(count, |_| 10_000);
+    let count = std::env::var("ROUNDEL_SEEDS").map_or(count, |it| it.parse().unwrap());
     let seeds = match std::env::var("ROUNDEL_SEED") {
         Ok(seed) => vec![seed.parse().unwrap()],
         Err(_) => regressions

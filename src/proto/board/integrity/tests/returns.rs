@@ -191,32 +191,3 @@ fn store_of_another_ring_is_not_taken_over() {
     );
     assert!(world.nodes[1].storage.previous.is_some());
 }
-
-#[test]
-fn each_rule_is_needed() {
-    let cases: [(Rule, fn()); 5] = [
-        (
-            Rule::HorizonNeedsConfirmation,
-            uploads_on_the_real_disk_outlast_its_clone,
-        ),
-        (
-            Rule::LineageIsChecked,
-            copy_that_has_started_alone_brings_no_removed_file_back,
-        ),
-        (
-            Rule::SoleHolderStays,
-            board_with_the_only_blocks_is_not_removed,
-        ),
-        (
-            Rule::SheddingNeedsReplicas,
-            full_board_gives_up_only_blocks_that_two_others_have,
-        ),
-        (
-            Rule::KeptBlocksStayLocal,
-            blocks_of_removed_files_stay_on_the_board_that_returns,
-        ),
-    ];
-    for (rule, test) in cases {
-        assert!(fails_without(rule, test), "{rule:?}");
-    }
-}

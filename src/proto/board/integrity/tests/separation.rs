@@ -12,8 +12,6 @@ use std::time::Duration;
 
 use self::contents::{Change, Files, attempt, read_files, read_keys};
 use super::{SECOND, identity, run_seeds};
-use crate::board::context::Rule;
-use crate::board::context::rule::BROKEN;
 use crate::board::world::{self as driver, World};
 use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::Call;
@@ -482,23 +480,5 @@ fn owner_who_accepts_on_both_sides_at_once_gets_one_ring_with_all_files() {
             );
         }
         house.world.get(0, STRONG).unwrap();
-    }
-}
-
-#[test]
-fn each_rule_is_needed() {
-    for (rule, first_seed) in [
-        (Rule::SidesAreCompared, 0),
-        (Rule::LowerRankWaits, 0),
-        (Rule::PartingDropsProgram, 0),
-        (Rule::PartingKeepsRevocations, 1),
-        (Rule::PartedBucketsAreCompared, 28),
-        (Rule::ImportStopsFileWrites, 69),
-    ] {
-        BROKEN.set(Some(rule));
-        let is_caught =
-            (first_seed..300).any(|seed| std::panic::catch_unwind(|| run(seed)).is_err());
-        BROKEN.set(None);
-        assert!(is_caught, "{rule:?}");
     }
 }

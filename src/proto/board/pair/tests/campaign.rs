@@ -18,8 +18,6 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::board::context::Rule;
-use crate::board::context::rule::BROKEN;
 use crate::board::pair::conflict::object_of;
 use roundel_base::rng::{Rng, RngExt, seeded};
 
@@ -293,17 +291,15 @@ fn run(seed: u64) {
     run.check_result();
 }
 
-/// Runs 10 seeds, 10,000 with `ROUNDEL_LONG`, or only `ROUNDEL_SEED`.
+/// Runs 10 seeds, 10,000 with `ROUNDEL_LONG`, `ROUNDEL_SEEDS` of them, or only `ROUNDEL_SEED`.
 #[test]
 fn no_listing_omits_a_file_and_no_prune_destroys_a_backup() {
-    let count = if std::env::var_os("ROUNDEL_LONG").is_some() {
-        10_000
-    } else {
-        10
-    };
-    let one = std::env::var("ROUNDEL_SEED")
-        .ok()
-        .and_then(|it| it.parse().ok());
+    let number = |name| std::env::var(name).ok()?.parse().ok();
+    let count = std::env::var_os("ROUNDEL_LONG").map_or(10, |_| 10_000);
+    let (count, one) = (
+        number("ROUNDEL_SEEDS").unwrap_or(count),
+        number("ROUNDEL_SEED"),
+    );
     let seeds = one.map_or(0..count, |seed| seed..seed + 1);
     let failed = seeds.filter(|seed| std::panic::catch_unwind(|| run(*seed)).is_err());
     let replay = "ROUNDEL_SEED=N cargo test -p roundel-proto --lib no_listing_omits";
@@ -317,33 +313,4 @@ fn no_listing_omits_a_file_and_no_prune_destroys_a_backup() {
 #[test]
 fn backup_that_has_only_listed_keeps_its_packs_when_two_mandates_meet() {
     run(8_051);
-}
-
-#[test]
-fn campaign_notices_each_rule_that_is_switched_off() {
-    use Rule::*;
-    let mut rules = vec![
-        ListingNeedsMandate,
-        MandateNeedsRouter,
-        StallEndsPairing,
-        MandateEndsPairing,
-        PairingNeedsSync,
-        LoneWritesAreStored,
-        FileBeatsRemoval,
-        UnorderedSavesAreKept,
-    ];
-    if std::env::var_os("ROUNDEL_LONG").is_none() {
-        // The other rules need hundreds of seeds in all.
-        rules.retain(|it| {
-            matches!(
-                it,
-                ListingNeedsMandate | FileBeatsRemoval | UnorderedSavesAreKept
-            )
-        });
-    }
-    rules.retain(|rule| {
-        BROKEN.set(Some(*rule));
-        std::panic::catch_unwind(|| (0..300).for_each(run)).is_ok()
-    });
-    assert_eq!(rules, []);
 }

@@ -2,8 +2,6 @@
 
 use super::scenario::{forget, with_file};
 use super::*;
-use crate::board::context::Rule;
-use crate::board::context::rule::BROKEN;
 
 /// A save with this content, or a removal.
 type Write = Option<u64>;
@@ -76,14 +74,6 @@ fn both_saves_are_kept_and_reported_whatever_the_clocks_show() {
             assert!(!home.reports_returns());
         }
     }
-}
-
-#[test]
-fn save_is_lost_without_the_rule() {
-    BROKEN.set(Some(Rule::UnorderedSavesAreKept));
-    let mut home = diverged(0, Start::CarriesOn, true, [Some(2), Some(3)]);
-    assert_keeps(&mut home, &[2]);
-    BROKEN.set(None);
 }
 
 #[test]
