@@ -256,6 +256,38 @@ pub struct Batch {
     pub patient: bool,
 }
 
+impl Batch {
+    /// Creates a batch that is synced at once.
+    pub fn new(changes: Vec<Change>) -> Self {
+        Batch {
+            changes,
+            ..Batch::default()
+        }
+    }
+
+    /// Creates a batch whose sync may be deferred.
+    pub fn deferred(changes: Vec<Change>) -> Self {
+        Batch {
+            patient: true,
+            ..Batch::new(changes)
+        }
+    }
+
+    /// Creates a batch that sets one meta, or removes it.
+    pub fn meta(name: &'static str, value: Option<Bytes>) -> Self {
+        Batch::new(vec![Change::Meta { name, value }])
+    }
+
+    /// Stores the clock's high-water mark with the changes.
+    #[must_use]
+    pub fn with_high_water(self, stamp: Stamp) -> Self {
+        Batch {
+            high_water: Some(stamp),
+            ..self
+        }
+    }
+}
+
 /// The result of one [`Change`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {

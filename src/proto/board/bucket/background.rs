@@ -132,11 +132,7 @@ impl Bucket {
             _ => false,
         };
         if should_drop {
-            let batch = Batch {
-                changes: vec![Change::Drop { key, version }],
-                high_water: None,
-                patient: true,
-            };
+            let batch = Batch::deferred(vec![Change::Drop { key, version }]);
             cx.store(batch, StorePurpose::Collected);
         }
         if kind == BackgroundKind::Stray && should_drop {

@@ -142,10 +142,7 @@ impl Files {
     }
 
     fn store_awaited(&self, cx: &mut Context) {
-        let batch = Batch {
-            changes: vec![self.awaited.change()],
-            ..Batch::default()
-        };
+        let batch = Batch::new(vec![self.awaited.change()]);
         cx.store(batch, StorePurpose::Awaited);
     }
 

@@ -278,10 +278,7 @@ impl Files {
         };
         let mut changes = vec![meta(META_RAISED), self.awaited.change()];
         changes.extend(cx.files.has_history.then(|| meta(META_HISTORY)));
-        let batch = Batch {
-            changes,
-            ..Batch::default()
-        };
+        let batch = Batch::new(changes);
         self.raise.is_storing = true;
         cx.store(batch, StorePurpose::Raise);
     }

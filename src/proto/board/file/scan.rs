@@ -212,10 +212,7 @@ impl Files {
                     key,
                     version: head.version,
                 });
-                let batch = Batch {
-                    changes: changes.collect(),
-                    ..Batch::default()
-                };
+                let batch = Batch::new(changes.collect());
                 cx.counters
                     .count_many("blocks_freed", batch.changes.len() as u64);
                 cx.store(batch, StorePurpose::Scan { leader, cycle });

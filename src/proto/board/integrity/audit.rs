@@ -34,7 +34,7 @@ use roundel_base::limit;
 use roundel_base::object::history::{self, VersionId};
 use roundel_base::object::{BLOCK_BYTES, Extent, Part, key};
 use roundel_base::rate::Backoff;
-use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
+use roundel_base::store::{Batch, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 
@@ -341,13 +341,7 @@ impl Audit {
 
     fn save(&self, cx: &mut Context) {
         let bytes = postcard::to_vec(&self.lost).expect("the list can be serialized");
-        let batch = Batch {
-            changes: vec![Change::Meta {
-                name: META_LOST_FILES,
-                value: Some(bytes.into()),
-            }],
-            ..Batch::default()
-        };
+        let batch = Batch::meta(META_LOST_FILES, Some(bytes.into()));
         cx.store(batch, StorePurpose::Data(DataStore::LostFiles));
     }
 }

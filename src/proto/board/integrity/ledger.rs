@@ -172,14 +172,10 @@ impl Integrity {
             return;
         }
         self.saved.bytes = bytes.into();
-        let batch = Batch {
-            changes: vec![Change::Meta {
-                name: META_INTEGRITY,
-                value: Some(self.saved.bytes.clone()),
-            }],
-            high_water: None,
-            patient: true,
-        };
+        let batch = Batch::deferred(vec![Change::Meta {
+            name: META_INTEGRITY,
+            value: Some(self.saved.bytes.clone()),
+        }]);
         cx.store(batch, StorePurpose::Data(DataStore::Ledger));
     }
 

@@ -73,10 +73,7 @@ impl Integrity {
         self.note_loss();
         self.save(cx);
         // Once the ledger is stored, the store need not report this again.
-        let batch = Batch {
-            changes: vec![cx.written_meta()],
-            ..Batch::default()
-        };
+        let batch = Batch::new(vec![cx.written_meta()]);
         cx.store(batch, StorePurpose::DamageFlag);
     }
 

@@ -13,7 +13,7 @@ use super::{Integrity, replica_count};
 use crate::board::context::{Context, DataStore, Notice, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, FileReplicaChoice, Finding, META_TWO_REPLICAS};
-use roundel_base::store::{Batch, Change};
+use roundel_base::store::Batch;
 use roundel_wire::peer::Message;
 use roundel_wire::peer::file::FileMessage;
 use roundel_wire::peer::integrity::IntegrityMessage;
@@ -43,11 +43,7 @@ pub(super) fn stored_choice(value: Option<&Bytes>) -> FileReplicaChoice {
 pub(super) fn choose_replicas(cx: &mut Context, accepts_two: bool) {
     let value = Bytes::from_static(if accepts_two { &[] } else { THREE });
     cx.data.file_replicas = stored_choice(Some(&value));
-    let (name, value) = (META_TWO_REPLICAS, Some(value));
-    let batch = Batch {
-        changes: vec![Change::Meta { name, value }],
-        ..Batch::default()
-    };
+    let batch = Batch::meta(META_TWO_REPLICAS, Some(value));
     cx.store(batch, StorePurpose::Data(DataStore::FileReplicas));
 }
 

@@ -63,13 +63,7 @@ impl Shed {
         if !changes.is_empty() {
             cx.counters
                 .count_many("items_dropped", changes.len() as u64);
-            cx.store(
-                Batch {
-                    changes,
-                    ..Batch::default()
-                },
-                StorePurpose::Data(DataStore::Shed),
-            );
+            cx.store(Batch::new(changes), StorePurpose::Data(DataStore::Shed));
         } else if is_full
             && is_settled
             && cx.files.is_raised

@@ -398,11 +398,7 @@ impl Member {
             value,
         }];
         changes.extend(self.others_meta(cx));
-        let batch = Batch {
-            changes,
-            high_water: Some(cx.clock.high_water()),
-            patient: false,
-        };
+        let batch = Batch::new(changes).with_high_water(cx.clock.high_water());
         let id = cx.store(batch, StorePurpose::Roster);
         cx.roster_storing = Some(id);
     }

@@ -103,11 +103,7 @@ impl Lineage {
             META_LINEAGE,
             postcard::to_vec(&self.stored).ok().map(Bytes::from),
         );
-        let batch = Batch {
-            changes: vec![Change::Meta { name, value }],
-            high_water: None,
-            patient: true,
-        };
+        let batch = Batch::deferred(vec![Change::Meta { name, value }]);
         cx.store(batch, StorePurpose::Lineage(reached.map(Box::new)));
     }
 

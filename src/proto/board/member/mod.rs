@@ -85,7 +85,7 @@ struct DiscoveredBoard {
 }
 
 /// The board's membership state.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::board) struct Membership {
     discovered: BTreeMap<Id, DiscoveredBoard>,
     since: Time,
@@ -105,7 +105,8 @@ pub(in crate::board) struct Membership {
     pub(in crate::board) has_new_disk: bool,
     /// The owner has made this board a new ring, so it does not wait for its former one.
     pub(in crate::board) wants_own_ring: bool,
-    reconnect: Backoff,
+    /// The delay between reconnects. `None` stands for the first of [`RECONNECT`].
+    reconnect: Option<Backoff>,
     /// Storage members that were sent a range request, with the time of the latest one.
     requested: BTreeMap<Id, Time>,
     /// Storage members that have confirmed sending everything that this board should hold.
@@ -154,48 +155,6 @@ pub(super) struct Member {
     gossip: gossip::Gossip,
     pub(super) lineage: lineage::Lineage,
     weights: weight::Weights,
-}
-
-impl Default for Membership {
-    fn default() -> Self {
-        Membership {
-            discovered: BTreeMap::new(),
-            since: Time::ZERO,
-            joining: None,
-            last_admission: Time::ZERO,
-            join_hops: 0,
-            join_call: None,
-            refused: None,
-            join_address: None,
-            founding: false,
-            has_met_ring: false,
-            has_new_disk: false,
-            wants_own_ring: false,
-            reconnect: RECONNECT,
-            requested: BTreeMap::new(),
-            confirmed: BTreeSet::new(),
-            stopping: false,
-            join_deadline: Time::ZERO,
-            range_request: 0,
-            leave_deadline: Time::ZERO,
-            clone_probe: None,
-            has_yielded: false,
-            absence: Absence::default(),
-            census: None,
-            join_retry: None,
-            partition: partition::PartitionState::default(),
-            quarantine: quarantine::Quarantine::default(),
-            yielding: merge::Yielding::default(),
-            had_others: false,
-            own_boot: 0,
-            seen_elsewhere: None,
-            rival_contact: None,
-            is_known: false,
-            acknowledged: BTreeMap::new(),
-            resyncing: BTreeSet::new(),
-            brings_items: false,
-        }
-    }
 }
 
 impl Membership {
@@ -468,7 +427,7 @@ impl Member {
                     if cx.is_storage_member(&id) {
                         cx.notify(Notice::HandoffWanted);
                     }
-                    self.membership.reconnect = RECONNECT;
+                    self.membership.reconnect = None;
                     cx.rearm(cx.now.time + Duration::from_millis(500), Timer::Reconnect);
                 }
             }
@@ -555,7 +514,8 @@ impl Member {
                 }
             }
         }
-        let wait = self.membership.reconnect.advance().as_millis() as u64;
+        let backoff = self.membership.reconnect.get_or_insert(RECONNECT);
+        let wait = backoff.advance().as_millis() as u64;
         let wait = cx.jitter_ms(wait / 2, wait);
         cx.rearm(cx.now.time + wait, Timer::Reconnect);
     }

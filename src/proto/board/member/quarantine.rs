@@ -262,11 +262,7 @@ impl Member {
             name,
             value: value.clone(),
         };
-        let batch = Batch {
-            changes: metas.iter().map(change).collect(),
-            high_water: None,
-            patient: false,
-        };
+        let batch = Batch::new(metas.iter().map(change).collect());
         cx.store(batch, StorePurpose::DamageFlag);
     }
 }

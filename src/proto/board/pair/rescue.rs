@@ -217,11 +217,8 @@ impl Comparison {
                 self.step = Step::Loading;
             }
             Step::Reporting(changes, end) => {
-                let batch = Batch {
-                    changes: std::mem::take(changes),
-                    high_water: Some(cx.clock.high_water()),
-                    patient: false,
-                };
+                let batch =
+                    Batch::new(std::mem::take(changes)).with_high_water(cx.clock.high_water());
                 cx.store(batch, StorePurpose::Rescue(self.number));
                 self.step = Step::Storing(end.take());
             }

@@ -76,10 +76,7 @@ impl Stored {
     fn store(&mut self, cx: &mut Context) {
         let value = self.mandate.and_then(|it| postcard::to_vec(&it).ok());
         let (name, value) = (META_MANDATE, value.map(Bytes::from));
-        let batch = Batch {
-            changes: vec![Change::Meta { name, value }, cx.written_meta()],
-            ..Batch::default()
-        };
+        let batch = Batch::new(vec![Change::Meta { name, value }, cx.written_meta()]);
         self.progress = Progress::Storing(cx.store(batch, StorePurpose::Pair));
     }
 }

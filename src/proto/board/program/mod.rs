@@ -30,7 +30,7 @@ use roundel_base::program::{
     CredentialState, Definition, Namespace, PUBLIC_BUCKETS, Program, SHARE_SALT, Slot,
 };
 use roundel_base::remark::PREFIX as REMARKS;
-use roundel_base::store::{Batch, Change, META_PROGRAM, StoreId};
+use roundel_base::store::{Batch, META_PROGRAM, StoreId};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::program::Entry;
@@ -245,14 +245,7 @@ impl ProgramReplica {
         }
         (self.is_dirty, self.retry_at) = (false, None);
         let value = (!next.is_empty()).then(|| next.to_bytes());
-        let batch = Batch {
-            changes: vec![Change::Meta {
-                name: META_PROGRAM,
-                value,
-            }],
-            high_water: Some(cx.clock.high_water()),
-            patient: false,
-        };
+        let batch = Batch::meta(META_PROGRAM, value).with_high_water(cx.clock.high_water());
         let id = cx.store(batch, StorePurpose::Program);
         self.storing = Some(PendingStore { id, entries, calls });
     }

@@ -74,11 +74,7 @@ impl Repair {
         let changes = heads
             .into_iter()
             .map(|(key, Head { version, .. })| Change::SetAside { key, version });
-        let batch = Batch {
-            changes: changes.collect(),
-            high_water: None,
-            patient: true,
-        };
+        let batch = Batch::deferred(changes.collect());
         cx.store(batch, StorePurpose::Discarded);
     }
 

@@ -457,11 +457,6 @@ fn drop_items(cx: &mut Context, changes: Vec<Change>) {
     );
     if !changes.is_empty() {
         let count = changes.len();
-        let batch = Batch {
-            changes,
-            high_water: None,
-            patient: true,
-        };
-        cx.store(batch, StorePurpose::Dropped(count));
+        cx.store(Batch::deferred(changes), StorePurpose::Dropped(count));
     }
 }

@@ -292,11 +292,6 @@ impl Repair {
             .into_iter()
             .map(|(key, version)| Change::Drop { key, version })
             .collect();
-        let batch = Batch {
-            changes,
-            high_water: None,
-            patient: true,
-        };
-        cx.store(batch, StorePurpose::Collected);
+        cx.store(Batch::deferred(changes), StorePurpose::Collected);
     }
 }

@@ -240,11 +240,8 @@ impl Scheduling {
                         name: META_DUTY,
                         value: Some(value),
                     };
-                    let batch = Batch {
-                        changes: vec![change],
-                        high_water: Some(cx.clock.high_water()),
-                        patient: true,
-                    };
+                    let batch =
+                        Batch::deferred(vec![change]).with_high_water(cx.clock.high_water());
                     cx.store(batch, StorePurpose::Schedule);
                 }
             }

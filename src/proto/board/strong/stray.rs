@@ -24,7 +24,7 @@ use roundel_base::call::{CallError, CallId, Event, Reply};
 use roundel_base::health::{self};
 use roundel_base::item::{Item, Key};
 use roundel_base::member::ClusterId;
-use roundel_base::store::{Batch, Change, META_RECONCILED};
+use roundel_base::store::{Batch, META_RECONCILED};
 use roundel_base::strong::LOCKS;
 use roundel_base::strong::request::{
     Answer, Condition, LeaseBinding, Request, Revision, Step, Transaction,
@@ -288,15 +288,7 @@ impl StrayPuts {
         let watermark = Watermark { ring, stamp };
         self.watermark = Some(watermark);
         let bytes = postcard::to_vec(&watermark).expect("a watermark can be serialized");
-        let batch = Batch {
-            changes: vec![Change::Meta {
-                name: META_RECONCILED,
-                value: Some(bytes.into()),
-            }],
-            // If this board is rolled back, the older release issues its timestamps above this one.
-            high_water: Some(stamp),
-            ..Batch::default()
-        };
+        let batch = Batch::meta(META_RECONCILED, Some(bytes.into())).with_high_water(stamp);
         cx.store(batch, StorePurpose::StrongMeta);
     }
 }

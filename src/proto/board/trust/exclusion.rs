@@ -26,7 +26,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::pair::META_LOCKED_OUT;
-use roundel_base::store::{Batch, Change};
+use roundel_base::store::Batch;
 use roundel_base::time::Time;
 use roundel_wire::peer::{Hello, PairingState};
 
@@ -143,11 +143,7 @@ impl Trust {
     fn store_revocation(&mut self, cx: &mut Context, signer: Option<Id>) {
         self.exclusions.revoked_by = signer;
         let value = signer.and_then(|signer| postcard::to_vec(&(cx.me, signer)).ok());
-        let (name, value) = (META_LOCKED_OUT, value.map(Bytes::from));
-        let batch = Batch {
-            changes: vec![Change::Meta { name, value }],
-            ..Batch::default()
-        };
+        let batch = Batch::meta(META_LOCKED_OUT, value.map(Bytes::from));
         cx.store(batch, StorePurpose::Identity(None));
     }
 

@@ -86,7 +86,7 @@ impl Trust {
         // `drop_all` may put its write off, and does not report the result.
         let (name, value) = (META_PROGRAM, None);
         let changes = vec![Change::Meta { name, value }, record(Some(&former))];
-        store_reset(cx, changes, StorePurpose::Reset);
+        cx.store(Batch::new(changes), StorePurpose::Reset);
         self.reset.pending = Some((call, joins));
     }
 
@@ -169,7 +169,7 @@ impl Trust {
 
     fn store_former_ring(&mut self, cx: &mut Context) {
         let change = record(self.reset.former.as_ref().map(|(former, _)| former));
-        store_reset(cx, vec![change], StorePurpose::Identity(None));
+        cx.store(Batch::new(vec![change]), StorePurpose::Identity(None));
     }
 }
 
@@ -183,12 +183,4 @@ fn record(former: Option<&FormerRing>) -> Change {
 
 fn not_revoked() -> CallError {
     CallError::unavailable("only a revoked board can be reset; name that board with --node")
-}
-
-fn store_reset(cx: &mut Context, changes: Vec<Change>, purpose: StorePurpose) {
-    let batch = Batch {
-        changes,
-        ..Batch::default()
-    };
-    cx.store(batch, purpose);
 }

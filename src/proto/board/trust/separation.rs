@@ -32,7 +32,7 @@ use roundel_base::limit;
 use roundel_base::member::Standing;
 use roundel_base::pair::PairState;
 use roundel_base::program::CredentialState;
-use roundel_base::store::{Batch, Change};
+use roundel_base::store::Batch;
 use roundel_base::time::Time;
 use roundel_base::version::Stamp;
 use roundel_security::key::{ClusterKey, Kid};
@@ -246,11 +246,7 @@ impl Trust {
 
     pub(in crate::board) fn set_outranked(&mut self, cx: &mut Context, is_outranked: bool) {
         if std::mem::replace(&mut self.separation.was_outranked, is_outranked) != is_outranked {
-            let (name, value) = (META_OUTRANKED, is_outranked.then(Bytes::new));
-            let batch = Batch {
-                changes: vec![Change::Meta { name, value }],
-                ..Batch::default()
-            };
+            let batch = Batch::meta(META_OUTRANKED, is_outranked.then(Bytes::new));
             cx.store(batch, StorePurpose::Identity(None));
         }
     }

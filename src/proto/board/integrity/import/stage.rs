@@ -103,11 +103,7 @@ impl Integrity {
         }
         // The names are stored before the records that have them.
         newest.inspect(|it| self.note_aside(cx, *it));
-        let batch = Batch {
-            changes,
-            ..Batch::default()
-        };
-        cx.store(batch, StorePurpose::Data(DataStore::Stage));
+        cx.store(Batch::new(changes), StorePurpose::Data(DataStore::Stage));
     }
 
     fn stage_record(&mut self, cx: &Context, item: Item, changes: &mut Vec<Change>) {

@@ -321,11 +321,7 @@ impl RowWriter {
 
 /// Queues the changes as one atomic write.
 pub(super) fn store(cx: &mut Context, changes: Vec<Change>, purpose: StorePurpose) -> StoreId {
-    let batch = Batch {
-        changes,
-        ..Batch::default()
-    };
-    cx.store(batch, purpose)
+    cx.store(Batch::new(changes), purpose)
 }
 
 /// Returns the name of a segment's row. The index is big-endian, so that the store returns the
