@@ -117,13 +117,14 @@
 //! | client protocols | `wire/{jsonrpc,form,soap,gena,ssdp,mdns,zmtp,zre}` |
 //! | discovery | `proto/{ssdp,mdns}`, `runtime/discovery/` |
 //! | authenticated and encrypted links | `proto/session/`, `proto/board/link/` |
-//! | cluster keys, pairing, the owner's password | `proto/{keyring,fingerprint,owner,board/trust}` |
+//! | cluster keys, pairing, the owner's password | `proto/{keyring,fingerprint,owner}` |
+//! | which boards are trusted | `proto/board/trust/` |
 //! | boards that wait to be accepted; cloned cards | `proto/board/trust/{waiting,identity}` |
 //! | whether a board serves, waits or is out | `proto/board/{dispatch/activity,trust/exclusion}` |
 //! | membership: the roster (a CRDT), join, merge, leave | `proto/roster/`, `proto/board/member/` |
-//! | which ring stays; what a joining board adds | `proto/board/{member/weight,integrity/import/}` |
+//! | which ring stays; what a joiner adds | `proto/board/{member/weight,integrity/import/}` |
 //! | failure detection (SWIM) | `proto/detector/` |
-//! | the replicas of a key; Chord routing | `proto/placement/`, `proto/ring/`, `proto/board/chord/` |
+//! | the replicas of a key; Chord routing | `proto/{placement,ring,board/chord}/` |
 //! | quorum reads and writes, scans | `proto/replication/`, `proto/board/bucket/` |
 //! | counters, sets and maps: the join; changes | `base/merge/`; `proto/board/bucket/mutate` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |

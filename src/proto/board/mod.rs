@@ -125,7 +125,6 @@ pub struct Board {
     changed_program: Option<Arc<Program>>,
     scheduler: schedule::Scheduling,
     chord: chord::Chord,
-
     /// See [`Board::with_file_search`].
     awaits_file_search: bool,
 }
@@ -155,7 +154,6 @@ impl Board {
             scheduler: schedule::Scheduling::new(me, now.time),
             chord: chord::Chord::new(me),
             uplink: Default::default(),
-
             awaits_file_search: false,
         }
     }
@@ -248,12 +246,7 @@ impl Board {
                     self.cx.roster = None;
                 }
                 self.member.begin(&mut self.cx, roster, damage);
-                if let Some(former) = former {
-                    let confirmed = self.integrity.confirmed_until(&self.cx, former);
-                    self.member.prepare_takeover();
-                    self.trust
-                        .take_over_own_store(&mut self.cx, former, confirmed);
-                }
+                former.inspect(|id| self.take_over_own_store(*id));
             }
             Err(error) => self.cx.phase = Phase::Failed(error.to_string()),
         }
@@ -422,6 +415,14 @@ impl Board {
         self.strong.check_invariants();
         self.scheduler.check_invariants();
         self.chord.check_invariants(&self.cx);
+    }
+
+    /// Begins to take over the store that this board had under its `former` identity.
+    fn take_over_own_store(&mut self, former: Id) {
+        let cx = &mut self.cx;
+        let confirmed = self.integrity.confirmed_until(cx, former);
+        self.member.prepare_takeover();
+        self.trust.take_over_own_store(cx, former, confirmed);
     }
 
     /// Processes the consequences of an input until no notices remain.

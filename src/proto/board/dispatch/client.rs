@@ -2,7 +2,7 @@
 
 use super::own::{reads_history_record, uses_own_keys};
 use crate::board::bucket::{Form, check_mutation};
-use crate::board::context::CallPurpose;
+use crate::board::context::{CallPurpose, Context};
 use crate::board::trust::Absence;
 use crate::board::{Board, chord};
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
@@ -32,38 +32,39 @@ impl Board {
 
     // Long function: one arm for each call.
     fn dispatch(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
+        let cx = &mut self.cx;
         match call {
             Call::Get { key, consistency } if reads_history_record(&key, consistency) => {
                 self.read_nearest(id, key)
             }
-            _ if !self.cx.files.is_raised && uses_own_keys(&call) => {
+            _ if !cx.files.is_raised && uses_own_keys(&call) => {
                 self.answer_without_files(&call).map(Some)
             }
-            Call::Strong(StrongCall::Etcd(ref etcd)) if self.needs_raise(etcd) => self
-                .files
-                .raise_ring(&mut self.cx, id, Some(Box::new(call))),
+            Call::Strong(StrongCall::Etcd(ref etcd)) if needs_raise(cx, etcd) => {
+                self.files.raise_ring(cx, id, Some(Box::new(call)))
+            }
             Call::File(call) => self.call_file(id, call),
             Call::Resume => {
-                self.member.stop_waiting(&mut self.cx);
+                self.member.stop_waiting(cx);
                 Ok(Some(Reply::Done))
             }
-            Call::Replicas => self.files.ask_usage(&mut self.cx, id, true),
+            Call::Replicas => self.files.ask_usage(cx, id, true),
             Call::Pair => {
-                self.pair.advance(&mut self.cx);
-                Ok(Some(Reply::Pair(self.cx.pair.state)))
+                self.pair.advance(cx);
+                Ok(Some(Reply::Pair(cx.pair.state)))
             }
             Call::TestUplink => {
-                self.uplink.test(&mut self.cx);
+                self.uplink.test(cx);
                 Ok(Some(Reply::Done))
             }
-            Call::CarryOn => self.pair.carry_on(&mut self.cx).map(|()| Some(Reply::Done)),
-            Call::DismissRemarks => self.program.dismiss_remarks(&mut self.cx, id),
+            Call::CarryOn => self.pair.carry_on(cx).map(|()| Some(Reply::Done)),
+            Call::DismissRemarks => self.program.dismiss_remarks(cx, id),
             Call::Claims { call, is_strict } => self.call_claims(id, *call, is_strict),
             Call::RotateNow => self.rotate(id, None, true).map(|()| None),
             Call::ConfirmAll => self.confirm(id, None, Absence::Fail).map(|()| None),
             Call::CloseRing => {
                 self.trust.close_ring();
-                self.trust.answer_when_stored(&mut self.cx, id);
+                self.trust.answer_when_stored(cx, id);
                 Ok(None)
             }
             Call::ResumePairing => {
@@ -71,88 +72,77 @@ impl Board {
                 Ok(Some(Reply::Done))
             }
             Call::StartNewRing => self.reset(id, false).map(|()| None),
-            Call::Excluded => Ok(Some(Reply::Excluded(self.trust.excluded_boards(&self.cx)))),
-            Call::OtherRings => Ok(Some(Reply::OtherRings(
-                self.trust.list_other_rings(&self.cx),
-            ))),
+            Call::Excluded => Ok(Some(Reply::Excluded(self.trust.excluded_boards(cx)))),
+            Call::OtherRings => Ok(Some(Reply::OtherRings(self.trust.list_other_rings(cx)))),
             Call::Survey(_)
             | Call::ListAside(_)
             | Call::Audit
             | Call::Incomplete
-            | Call::Survivor => self.integrity.handle_call(&mut self.cx, id, call),
+            | Call::Survivor => self.integrity.handle_call(cx, id, call),
             Call::Overview => Ok(Some(self.overview())),
-            Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
+            Call::Join { sponsor } => self.member.join(cx, id, sponsor),
             // In mode `partial`, no board knows all others, so all keys are ordinary ones.
             Call::Put { ref key, .. }
             | Call::Remove { ref key, .. }
             | Call::Get { ref key, .. }
-                if is_strong(key) && !self.cx.is_partial() =>
+                if is_strong(key) && !cx.is_partial() =>
             {
-                let result = self.strong.handle_key_call(&mut self.cx, id, &call);
+                let result = self.strong.handle_key_call(cx, id, &call);
                 result.map(|()| None)
             }
             Call::Put { .. } | Call::Remove { .. } | Call::Get { .. } => {
                 self.call_ordinary(id, call)
             }
-            Call::StrongTimes(keys) => Ok(Some(self.strong.times_reply(&self.cx, keys))),
+            Call::StrongTimes(keys) => Ok(Some(self.strong.times_reply(cx, keys))),
             Call::Strong(call) => {
-                let result = self.strong.handle_strong_call(&mut self.cx, id, call);
+                let result = self.strong.handle_strong_call(cx, id, call);
                 result.map(|()| None)
             }
-            Call::ListItems(page) => self.bucket.list(&mut self.cx, id, page),
+            Call::ListItems(page) => self.bucket.list(cx, id, page),
             Call::ScanItems(page) => self.scan(id, page, Form::Shown),
             Call::ScanRecords(page) => self.scan(id, page, Form::Stored),
             Call::Mutate { .. } => self.call_mutate(id, call),
-            Call::FindSuccessor(Some(target)) if self.cx.is_partial() => {
-                self.chord.look_up(&self.cx, id, target, true)
+            Call::FindSuccessor(Some(target)) if cx.is_partial() => {
+                self.chord.look_up(cx, id, target, true)
             }
-            Call::FindPredecessor(Some(target)) if self.cx.is_partial() => {
-                self.chord.look_up(&self.cx, id, target, false)
+            Call::FindPredecessor(Some(target)) if cx.is_partial() => {
+                self.chord.look_up(cx, id, target, false)
             }
-            Call::Stabilize if self.cx.is_partial() => {
-                self.chord.stabilize_partial(&mut self.cx, id)
-            }
-            Call::FixFingers if self.cx.is_partial() => self.chord.fix_finger_partial(&self.cx, id),
-            Call::FindSuccessor(target) => self.chord.find(&mut self.cx, target, true).map(Some),
-            Call::FindPredecessor(target) => self.chord.find(&mut self.cx, target, false).map(Some),
-            Call::Fingers => self.chord.fingers(&mut self.cx).map(Some),
-            Call::Stabilize => chord::stabilize(&mut self.cx).map(Some),
-            Call::InitFingers => self.chord.init_fingers(&mut self.cx).map(Some),
-            Call::FixFingers => self.chord.fix_fingers(&mut self.cx).map(Some),
-            Call::Notify { node } => self.chord.handle_notify(&mut self.cx, node).map(Some),
-            Call::Leave(LeaveMode::Orderly) => self.member.leave(&mut self.cx, Some(id)),
-            Call::Leave(LeaveMode::Immediate) => {
-                self.member.leave_immediately(&mut self.cx).map(Some)
-            }
+            Call::Stabilize if cx.is_partial() => self.chord.stabilize_partial(cx, id),
+            Call::FixFingers if cx.is_partial() => self.chord.fix_finger_partial(cx, id),
+            Call::FindSuccessor(target) => self.chord.find(cx, target, true).map(Some),
+            Call::FindPredecessor(target) => self.chord.find(cx, target, false).map(Some),
+            Call::Fingers => self.chord.fingers(cx).map(Some),
+            Call::Stabilize => chord::stabilize(cx).map(Some),
+            Call::InitFingers => self.chord.init_fingers(cx).map(Some),
+            Call::FixFingers => self.chord.fix_fingers(cx).map(Some),
+            Call::Notify { node } => self.chord.handle_notify(cx, node).map(Some),
+            Call::Leave(LeaveMode::Orderly) => self.member.leave(cx, Some(id)),
+            Call::Leave(LeaveMode::Immediate) => self.member.leave_immediately(cx).map(Some),
             Call::Pause => {
-                self.pair.resign(&mut self.cx);
-                self.strong.prepare_stop(&mut self.cx, id);
+                self.pair.resign(cx);
+                self.strong.prepare_stop(cx, id);
                 Ok(None)
             }
             Call::Forget { id } => self.remove_board(&id).map(Some),
-            Call::KeyState => Ok(Some(self.trust.key_state(&self.cx))),
+            Call::KeyState => Ok(Some(self.trust.key_state(cx))),
             Call::Accept { id } => self.accept(id).map(Some),
             Call::AskIn => self.request_admission(id).map(|()| None),
             Call::Refuse { id } => {
                 self.trust.refuse(id);
-                Ok(Some(self.trust.key_state(&self.cx)))
+                Ok(Some(self.trust.key_state(cx)))
             }
-            Call::MakeCode => self.trust.make_code(&mut self.cx).map(Some),
-            Call::EnterCode { code } => {
-                self.trust
-                    .enter_code(&mut self.cx, &mut self.links, id, code)
-            }
+            Call::MakeCode => self.trust.make_code(cx).map(Some),
+            Call::EnterCode { code } => self.trust.enter_code(cx, &mut self.links, id, code),
             Call::Confirm { seen } => self.confirm(id, seen, Absence::LeaveOut).map(|()| None),
             Call::Rotate { without } => self.rotate(id, without, false).map(|()| None),
             Call::SetPrivate(is_on) => {
-                let unlinked = self
-                    .trust
-                    .set_private(&mut self.cx, &mut self.links, id, is_on)?;
+                let unlinked = self.trust.set_private(cx, &mut self.links, id, is_on)?;
                 self.connect(unlinked);
                 Ok(None)
             }
             Call::Define(changes) => {
-                let defined = self.program.define(&mut self.cx, id, changes);
+                let defined = self.program.define(cx, id, changes);
                 defined.map(|()| None)
             }
             Call::Touched { .. }
@@ -163,7 +153,7 @@ impl Board {
             | Call::Raised { .. }
             | Call::Ran { .. }
             | Call::Duties => {
-                self.scheduler.handle_call(&mut self.cx, id, call);
+                self.scheduler.handle_call(cx, id, call);
                 Ok(None)
             }
             Call::Relay { dest, request } => self.forward(CallPurpose::Forward(id), dest, request),
@@ -171,11 +161,6 @@ impl Board {
                 self.forward(CallPurpose::ForwardToSite(id), dest, request)
             }
         }
-    }
-
-    /// Returns whether a call of etcd's API is the first valid write of a ring.
-    fn needs_raise(&self, call: &EtcdCall) -> bool {
-        !self.cx.files.is_raised && !self.cx.is_partial() && call.is_write() && call.check().is_ok()
     }
 
     /// Handles a [`Call::Mutate`]. The first valid change of a merged value raises the ring,
@@ -237,4 +222,9 @@ impl Board {
             )),
         }
     }
+}
+
+/// Returns whether a call of etcd's API is the first valid write of a ring.
+fn needs_raise(cx: &Context, call: &EtcdCall) -> bool {
+    !cx.files.is_raised && !cx.is_partial() && call.is_write() && call.check().is_ok()
 }

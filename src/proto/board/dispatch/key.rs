@@ -18,10 +18,8 @@ impl Board {
     /// Handles the result of writing the keyring file.
     pub fn handle_keyring(&mut self, now: Now, result: Result<(), String>) {
         self.cx.now = now;
-        if self
-            .trust
-            .handle_keyring(&mut self.cx, &mut self.links, result)
-        {
+        let cx = &mut self.cx;
+        if self.trust.handle_keyring(cx, &mut self.links, result) {
             self.rotate_if_acked();
             self.trust.answer_key_calls(&mut self.cx);
             self.trust.privacy_written(&mut self.cx, &mut self.links);
@@ -33,9 +31,8 @@ impl Board {
     /// change.
     pub fn handle_owner(&mut self, now: Now, credential: Credential) {
         self.cx.now = now;
-        let unlinked = self
-            .trust
-            .handle_owner(&mut self.cx, &mut self.links, credential);
+        let cx = &mut self.cx;
+        let unlinked = self.trust.handle_owner(cx, &mut self.links, credential);
         self.connect(unlinked);
         self.settle();
     }
@@ -50,10 +47,8 @@ impl Board {
     }
 
     pub(super) fn handle_rekey(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
-        let Some(offer) =
-            self.trust
-                .handle_rekey(&mut self.cx, &mut self.links, id, number, sealed)
-        else {
+        let (cx, links) = (&mut self.cx, &mut self.links);
+        let Some(offer) = self.trust.handle_rekey(cx, links, id, number, sealed) else {
             return;
         };
         self.connect(offer.reconnect);
@@ -74,20 +69,18 @@ impl Board {
 
     /// Handles the adoption of a key, from a ring that this board is joining or from its own.
     fn on_key_adopted(&mut self, key_link: LinkId, admission: Admission) {
+        let (cx, links) = (&mut self.cx, &mut self.links);
         if admission == Admission::Asked {
             // Only this board was accepted, and not those that it had paired with.
-            match self
-                .trust
-                .leave_paired_boards(&mut self.cx, &mut self.links, key_link)
-            {
+            match self.trust.leave_paired_boards(cx, links, key_link) {
                 Departure::Return(absent) => self.expel(absent),
                 Departure::Part { has_removed } => {
                     if has_removed {
-                        self.strong.retire_own_log_when_loaded(&mut self.cx);
+                        self.strong.retire_own_log_when_loaded(cx);
                     }
                     self.leave_side(&[]);
                 }
-                Departure::Yield => self.member.yield_cluster(&mut self.cx),
+                Departure::Yield => self.member.yield_cluster(cx),
             }
         }
         if admission != Admission::Member {
@@ -101,10 +94,8 @@ impl Board {
     /// keyring is persisted.
     fn keys_changed(&mut self) {
         for id in Vec::from_iter(self.links.links.keys().copied()) {
-            if !self
-                .trust
-                .close_if_paired(&mut self.cx, &mut self.links, id)
-            {
+            let cx = &mut self.cx;
+            if !self.trust.close_if_paired(cx, &mut self.links, id) {
                 self.send_key(id, true);
             }
         }

@@ -57,49 +57,36 @@ impl Board {
     }
 
     fn handle_link_frame(&mut self, id: LinkId, frame: Frame) {
-        match self.links.receive(&mut self.cx, id, frame) {
+        let (cx, links) = (&mut self.cx, &mut self.links);
+        match links.receive(cx, id, frame) {
             None => {}
             Some(Received::Hello(message)) => self.handle_hello(id, message),
             Some(Received::Pairing(message)) => match message {
                 Message::Rekey { number, sealed } => self.handle_rekey(id, number, &sealed),
                 Message::Code(step) => {
-                    if self
-                        .trust
-                        .handle_code_step(&mut self.cx, &mut self.links, id, &step)
-                    {
+                    if self.trust.handle_code_step(cx, links, id, &step) {
                         self.send_key(id, true);
                     }
                 }
-                _ => self.links.drop_link(&mut self.cx, id, true),
+                _ => links.drop_link(cx, id, true),
             },
             Some(Received::Sides(Message::Rekey { number, sealed })) => {
                 self.handle_rekey(id, number, &sealed);
             }
             Some(Received::Sides(message)) => self.handle_side(id, message),
             Some(Received::Peer(peer, message)) => {
-                self.cx.detector.heard(self.cx.now.time, &peer);
+                cx.detector.heard(cx.now.time, &peer);
                 match message {
                     Message::Rekey { number, sealed } => self.handle_rekey(id, number, &sealed),
                     Message::Owner { number, sealed } => {
-                        let unlinked = self.trust.handle_credential(
-                            &mut self.cx,
-                            &mut self.links,
-                            id,
-                            peer,
-                            number,
-                            &sealed,
-                        );
+                        let unlinked = self
+                            .trust
+                            .handle_credential(cx, links, id, peer, number, &sealed);
                         self.connect(unlinked);
                     }
                     Message::Privacy { privacy, is_stored } => {
-                        self.trust.handle_privacy(
-                            &mut self.cx,
-                            &mut self.links,
-                            id,
-                            peer,
-                            privacy,
-                            is_stored,
-                        );
+                        self.trust
+                            .handle_privacy(cx, links, id, peer, privacy, is_stored);
                     }
                     Message::Rekeyed { kid } => {
                         self.trust.handle_key_ack(peer, kid);
@@ -112,26 +99,22 @@ impl Board {
     }
 
     fn handle_hello(&mut self, id: LinkId, message: Message) {
-        match self
-            .trust
-            .handle_hello(&mut self.cx, &mut self.links, id, message)
-        {
+        let cx = &mut self.cx;
+        match self.trust.handle_hello(cx, &mut self.links, id, message) {
             None => {}
-            Some(HelloOutcome::Revoked) => self.pair.start_waiting(&mut self.cx),
+            Some(HelloOutcome::Revoked) => self.pair.start_waiting(cx),
             Some(HelloOutcome::Step {
                 step,
                 unready,
                 probed,
             }) => {
                 if let Some(board) = unready {
-                    self.files.note_unready(&self.cx, board);
+                    self.files.note_unready(cx, board);
                 }
                 if let Some(remote) = probed {
-                    self.member.rule_out_clone_at(&mut self.cx, remote);
+                    self.member.rule_out_clone_at(cx, remote);
                 }
-                if let Some(verified) =
-                    trust::apply_handshake_step(&mut self.cx, &mut self.links, id, step)
-                {
+                if let Some(verified) = trust::apply_handshake_step(cx, &mut self.links, id, step) {
                     self.complete_handshake(id, verified);
                 }
             }
@@ -141,32 +124,23 @@ impl Board {
     /// Completes the handshake. The link is then up, or becomes a pairing link if the boards share
     /// no key yet.
     fn complete_handshake(&mut self, id: LinkId, verified: AuthenticatedPeer) {
-        let Some(terms) = self
-            .trust
-            .admit_peer(&mut self.cx, &mut self.links, id, &verified)
-        else {
+        let cx = &mut self.cx;
+        let Some(terms) = self.trust.admit_peer(cx, &mut self.links, id, &verified) else {
             return;
         };
         let is_raised = terms.kid.is_some() && Format::of(&verified.hello) > Format::Keys;
         if is_raised && !self.follow_raised(&verified.hello) {
             return self.links.drop_link(&mut self.cx, id, true);
         }
-        let hello = self
-            .trust
-            .begin_session(&self.cx, &mut self.links, id, verified, terms);
+        let (cx, links) = (&mut self.cx, &mut self.links);
+        let hello = self.trust.begin_session(cx, links, id, verified, terms);
         if terms.needs_sides {
             let credentials = self.program.credentials();
             let horizon = self.integrity.horizon_for(&hello.contact.id);
-            self.trust.send_side(
-                &mut self.cx,
-                &mut self.links,
-                id,
-                hello,
-                credentials,
-                horizon,
-            );
+            self.trust
+                .send_side(cx, links, id, hello, credentials, horizon);
         } else if terms.admission == Admission::Separated {
-            self.links.drop_link(&mut self.cx, id, true);
+            links.drop_link(cx, id, true);
         } else {
             self.start_link(id, hello, terms.kid);
             self.trust
@@ -214,29 +188,26 @@ impl Board {
     }
 
     fn on_link_up(&mut self, id: LinkId, hello: Hello) {
+        let cx = &mut self.cx;
         let Some(link) = self.links.links.get(&id) else {
             return;
         };
         let (peer, remote) = (hello.contact.id, link.remote);
-        self.member
-            .lineage
-            .on_link(&mut self.cx, id, &hello.contact);
-        self.integrity.on_link(&mut self.cx, &hello.contact);
-        self.links.mark_up(&mut self.cx, id, &hello);
-        let clocks = &mut self.cx.peer_clocks;
-        clocks.note(self.cx.now.time, peer, WallTime(hello.wall_ms));
-        if !self.cx.is_future(hello.high_water) {
-            self.cx.clock.observe_high_water(hello.high_water);
+        self.member.lineage.on_link(cx, id, &hello.contact);
+        self.integrity.on_link(cx, &hello.contact);
+        self.links.mark_up(cx, id, &hello);
+        let clocks = &mut cx.peer_clocks;
+        clocks.note(cx.now.time, peer, WallTime(hello.wall_ms));
+        if !cx.is_future(hello.high_water) {
+            cx.clock.observe_high_water(hello.high_water);
         }
-        self.member.on_peer_up(&mut self.cx, remote, hello);
-        self.pair.on_reachable(&mut self.cx, &peer);
+        self.member.on_peer_up(cx, remote, hello);
+        self.pair.on_reachable(cx, &peer);
     }
 
     fn handle_clone(&mut self, id: LinkId, hello: &Hello) {
-        let Some(verdict) = self
-            .trust
-            .handle_clone(&mut self.cx, &mut self.links, id, hello)
-        else {
+        let cx = &mut self.cx;
+        let Some(verdict) = self.trust.handle_clone(cx, &mut self.links, id, hello) else {
             return;
         };
         self.handle_data_event(DataEvent::MetClone);
@@ -260,20 +231,16 @@ impl Board {
     }
 
     fn handle_side(&mut self, id: LinkId, message: Message) {
-        match self
-            .trust
-            .handle_side(&mut self.cx, &mut self.links, id, message)
-        {
+        let cx = &mut self.cx;
+        match self.trust.handle_side(cx, &mut self.links, id, message) {
             None => {}
             Some(SideOutcome::OneRing(hello, kid)) => self.start_link(id, *hello, kid),
             Some(SideOutcome::SendKey) => self.send_key(id, false),
             // If this fails, it is tried again at the next meeting.
             Some(SideOutcome::Accept(peer)) => _ = self.accept_other_side(&peer),
-            Some(SideOutcome::Part {
-                sponsor,
-                horizon,
-                return_to,
-            }) => self.part(sponsor, horizon, return_to),
+            Some(SideOutcome::Part(sponsor, horizon, return_to)) => {
+                self.part(sponsor, horizon, return_to)
+            }
         }
     }
 
@@ -284,12 +251,12 @@ impl Board {
         if is_busy || cx.phase != Phase::Joined || !self.strong.retire_own_log(cx) {
             return cx.rearm(cx.now.time + RETRY_TIME, Timer::Connect(sponsor));
         }
-        let Some((endpoint, side)) = self.trust.part(&mut self.cx, sponsor, return_to) else {
+        let Some((endpoint, side)) = self.trust.part(cx, sponsor, return_to) else {
             return;
         };
-        self.program.keep_revocations(&mut self.cx);
-        self.scheduler.drop_delays(&mut self.cx);
-        self.integrity.note_parting(&mut self.cx, horizon);
+        self.program.keep_revocations(cx);
+        self.scheduler.drop_delays(cx);
+        self.integrity.note_parting(cx, horizon);
         self.leave_side(&side);
         self.trust.set_outranked(&mut self.cx, false);
         self.links.drop_links(&mut self.cx);

@@ -2,8 +2,9 @@
 
 use crate::board::Board;
 use crate::board::call::{FORWARDED_BYTES_MAX, FinishedCall};
-use crate::board::context::{CallPurpose, DataEvent, PeerPage, Phase};
+use crate::board::context::{CallPurpose, Context, DataEvent, PeerPage, Phase};
 use crate::board::link::is_routable;
+use crate::board::member::Member;
 use roundel_base::call::{CallError, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -26,21 +27,21 @@ fn page(prefix: String, after: Option<Key>, limit: u32) -> PageRequest {
 impl Board {
     /// Handles a message from an authenticated peer.
     pub(super) fn handle_message(&mut self, from: Id, message: Message) {
+        let cx = &mut self.cx;
         match message {
             Message::RingCall { call, body } => self.handle_ring_call(from, call, body),
             Message::RingReply { call, body } => {
-                let finished = self.calls.handle_reply(&mut self.cx, from, call, body);
+                let finished = self.calls.handle_reply(cx, from, call, body);
                 self.on_call_finished(finished);
             }
             Message::ReplicaWrite(write) => {
                 let is_full = self.repair.handoff.is_full_of_hints();
-                self.bucket.handle_write(&mut self.cx, from, write, is_full);
+                self.bucket.handle_write(cx, from, write, is_full);
             }
             Message::WriteAck { operation, result } => {
                 let repair = &mut self.repair;
-                if !repair.on_handoff_ack(&mut self.cx, from, operation, &result) {
-                    self.bucket
-                        .on_write_reply(&mut self.cx, from, operation, result);
+                if !repair.on_handoff_ack(cx, from, operation, &result) {
+                    self.bucket.on_write_reply(cx, from, operation, result);
                 }
             }
             Message::Read {
@@ -50,31 +51,27 @@ impl Board {
                 whole,
             } => {
                 self.bucket
-                    .handle_read(&mut self.cx, from, operation, agreement, key, whole);
+                    .handle_read(cx, from, operation, agreement, key, whole);
             }
             Message::ReadReply { operation, result } if self.integrity.awaits_read(operation) => {
-                self.integrity
-                    .on_read_reply(&mut self.cx, from, operation, result);
+                self.integrity.on_read_reply(cx, from, operation, result);
             }
             Message::ReadReply { operation, result } => {
-                self.bucket
-                    .on_read_reply(&mut self.cx, from, operation, result);
+                self.bucket.on_read_reply(cx, from, operation, result);
             }
             Message::RangePage(page) => self.handle_range_page(from, page),
             Message::SyncRequest { operation, body } => {
-                self.repair
-                    .handle_sync_request(&mut self.cx, from, operation, body)
+                self.repair.handle_sync_request(cx, from, operation, body)
             }
             Message::Block(message) => self.handle_block_message(from, message),
             Message::SyncResponse { operation, body } => {
-                self.repair
-                    .on_sync_response(&mut self.cx, from, operation, body);
+                self.repair.on_sync_response(cx, from, operation, body);
             }
             Message::Error { kind, text } => self.on_frame_refused(from, kind, &text),
             // Its log may be outdated, and must not replace this board's before it has noticed.
-            Message::Strong(_) if self.is_rolled_back(&from) => {}
-            Message::Strong(message) => self.strong.handle_message(&mut self.cx, from, message),
-            Message::File(message) => self.files.handle(&mut self.cx, from, message),
+            Message::Strong(_) if is_rolled_back(cx, &self.member, &from) => {}
+            Message::Strong(message) => self.strong.handle_message(cx, from, message),
+            Message::File(message) => self.files.handle(cx, from, message),
             Message::Integrity(message) => self.handle_integrity_message(from, message),
             Message::Program(message) => self.handle_program_message(from, message),
             Message::Code(_) => self.trust.cancel_code(),
@@ -87,7 +84,7 @@ impl Board {
             | Message::Rekeyed { .. }
             | Message::Privacy { .. }
             | Message::Owner { .. } => {
-                self.cx.counters.count("frames_misplaced");
+                cx.counters.count("frames_misplaced");
             }
         }
     }
@@ -141,11 +138,6 @@ impl Board {
             _ => {}
         }
         self.integrity.handle_event(&mut self.cx, event);
-    }
-
-    fn is_rolled_back(&self, peer: &Id) -> bool {
-        let contact = self.cx.linked.get(peer).map(|it| &it.contact);
-        contact.is_some_and(|it| self.member.has_lost_start(&self.cx, it))
     }
 
     fn on_frame_refused(&mut self, from: Id, kind: u8, text: &str) {
@@ -205,62 +197,54 @@ impl Board {
 
     /// Passes the reply to a call, or its absence, to the part that made the call.
     pub(super) fn on_call_finished(&mut self, finished: Option<FinishedCall>) {
+        let cx = &mut self.cx;
         let Some((from, purpose, reply)) = finished else {
             return;
         };
         match (purpose, reply) {
-            (CallPurpose::Join, reply) => self.member.on_join_reply(&mut self.cx, from, reply),
+            (CallPurpose::Join, reply) => self.member.on_join_reply(cx, from, reply),
             (CallPurpose::Exchange, Some(RingReply::Roster(state))) => {
-                self.member.on_roster_reply(&mut self.cx, &from, state);
+                self.member.on_roster_reply(cx, &from, state);
             }
             (CallPurpose::Exchange, Some(RingReply::Refused(reason))) => {
-                self.member.membership.refused = Some((reason, self.cx.now.time));
+                self.member.membership.refused = Some((reason, cx.now.time));
             }
             (CallPurpose::ExchangeFor(operation), reply) => {
                 if let Some(RingReply::Roster(state)) = reply {
-                    self.member.on_roster_reply(&mut self.cx, &from, state);
+                    self.member.on_roster_reply(cx, &from, state);
                 }
-                self.bucket.retry_operation(&mut self.cx, operation);
+                self.bucket.retry_operation(cx, operation);
             }
             (CallPurpose::List { scan }, reply) => {
-                self.bucket.on_remote_page(&mut self.cx, from, scan, reply)
+                self.bucket.on_remote_page(cx, from, scan, reply)
             }
             (
                 CallPurpose::Forward(call) | CallPurpose::ForwardToSite(call),
                 Some(RingReply::Relayed(response)),
             ) => {
-                self.cx
-                    .out
-                    .answer(call, Ok(roundel_base::call::Reply::Relayed(response)));
+                cx.out.answer(call, Ok(Reply::Relayed(response)));
             }
             (
                 CallPurpose::Forward(call) | CallPurpose::ForwardToSite(call),
                 Some(RingReply::Refused(reason)),
             ) => {
-                self.cx
-                    .out
-                    .answer(call, Err(CallError::unavailable(reason)));
+                cx.out.answer(call, Err(CallError::unavailable(reason)));
             }
             (CallPurpose::Forward(call) | CallPurpose::ForwardToSite(call), _) => {
                 let reason = Unavailability::NoAnswer(from);
-                self.cx.out.answer(call, Err(reason.into()));
+                cx.out.answer(call, Err(reason.into()));
             }
             (CallPurpose::Walk { scan }, reply) => {
-                if let Some(output) = self.chord.on_walk_reply(&mut self.cx, from, scan, reply) {
+                if let Some(output) = self.chord.on_walk_reply(cx, from, scan, reply) {
                     self.handle_chord_output(output);
                 }
             }
-            (CallPurpose::Pointers(query), reply) => {
-                self.chord.on_pointer_reply(&self.cx, query, reply)
-            }
+            (CallPurpose::Pointers(query), reply) => self.chord.on_pointer_reply(cx, query, reply),
             (CallPurpose::Delegate(operation), reply) => {
-                self.bucket
-                    .on_delegated_reply(&mut self.cx, operation, reply)
+                self.bucket.on_delegated_reply(cx, operation, reply)
             }
-            (CallPurpose::Rescue(number), reply) => {
-                self.pair.rescue.on_listed(&mut self.cx, number, reply)
-            }
-            (CallPurpose::Census, reply) => self.member.on_census_reply(&mut self.cx, from, reply),
+            (CallPurpose::Rescue(number), reply) => self.pair.rescue.on_listed(cx, number, reply),
+            (CallPurpose::Census, reply) => self.member.on_census_reply(cx, from, reply),
             (CallPurpose::Exchange | CallPurpose::RemovalVote, _) => {}
         }
     }
@@ -268,6 +252,7 @@ impl Board {
     /// Handles a call from another board.
     // Long function: one arm for each call.
     pub(super) fn handle_ring_call(&mut self, from: Id, call: u64, body: RingCall) {
+        let cx = &mut self.cx;
         let reply = match body {
             RingCall::Join {
                 generation,
@@ -275,23 +260,20 @@ impl Board {
                 diskless,
             } => {
                 let membership = (generation, cluster);
-                if self.cx.is_linked(&from) && !self.cx.has_reached(&from) {
-                    return self
-                        .links
-                        .defer_join(&mut self.cx, from, call, membership, diskless);
+                if cx.is_linked(&from) && !cx.has_reached(&from) {
+                    return self.links.defer_join(cx, from, call, membership, diskless);
                 }
                 self.admit(from, membership, diskless)
             }
             RingCall::Roster { state, digest } => {
-                self.member
-                    .handle_roster(&mut self.cx, &from, &state, digest, false);
+                self.member.handle_roster(cx, &from, &state, digest, false);
                 match self
                     .member
-                    .roster_if_different(&self.cx, digest, Some(&state.cluster))
+                    .roster_if_different(cx, digest, Some(&state.cluster))
                 {
                     // The sender expects this board to join it, and must learn why it does not.
-                    RingReply::Same if !self.cx.is_member(&from) => {
-                        let refusal = self.links.refuse_unreached(&self.cx, &from);
+                    RingReply::Same if !cx.is_member(&from) => {
+                        let refusal = self.links.refuse_unreached(cx, &from);
                         refusal.unwrap_or(RingReply::Same)
                     }
                     reply => reply,
@@ -299,14 +281,13 @@ impl Board {
             }
             RingCall::Digest(digest) => {
                 // The sender may wait for the weight of this ring, and must learn why none comes.
-                let refusal = self.links.refuse_unreached(&self.cx, &from);
-                let is_waiting = !self.cx.is_member(&from) && !self.cx.is_partial();
+                let refusal = self.links.refuse_unreached(cx, &from);
+                let is_waiting = !cx.is_member(&from) && !cx.is_partial();
                 (refusal.filter(|_| is_waiting))
-                    .unwrap_or_else(|| self.member.roster_if_different(&self.cx, digest, None))
+                    .unwrap_or_else(|| self.member.roster_if_different(cx, digest, None))
             }
             RingCall::GiveUp { board, generation } => {
-                self.member
-                    .handle_removal_vote(&mut self.cx, from, board, generation)
+                self.member.handle_removal_vote(cx, from, board, generation)
             }
             RingCall::List {
                 prefix,
@@ -314,7 +295,7 @@ impl Board {
                 limit,
             } => {
                 let page = page(prefix, after, limit);
-                self.bucket.load_list(&mut self.cx, from, call, &page);
+                self.bucket.load_list(cx, from, call, &page);
                 return;
             }
             RingCall::Differing {
@@ -331,24 +312,19 @@ impl Board {
                         digests: held,
                     },
                 );
-                self.bucket
-                    .load_differing(&mut self.cx, from, call, page, held);
+                self.bucket.load_differing(cx, from, call, page, held);
                 return;
             }
             RingCall::Relay(request) => {
-                self.calls
-                    .handle_forwarded(&mut self.cx, from, call, request);
+                self.calls.handle_forwarded(cx, from, call, request);
                 return;
             }
             RingCall::Ask { cluster, request } => self
                 .chord
-                .handle_pointer_request(&self.cx, &from, cluster, request),
-            RingCall::Count { cluster } => self.member.handle_census_request(&self.cx, cluster),
+                .handle_pointer_request(cx, &from, cluster, request),
+            RingCall::Count { cluster } => self.member.handle_census_request(cx, cluster),
             RingCall::Operate(operate) => {
-                match self
-                    .bucket
-                    .handle_delegated(&mut self.cx, from, call, operate)
-                {
+                match self.bucket.handle_delegated(cx, from, call, operate) {
                     Some(refused) => RingReply::Operated(refused),
                     None => return,
                 }
@@ -450,4 +426,9 @@ impl Board {
         self.calls.reply_to_forwarded(&mut self.cx, token, response);
         self.settle();
     }
+}
+
+fn is_rolled_back(cx: &Context, member: &Member, peer: &Id) -> bool {
+    let contact = cx.linked.get(peer).map(|it| &it.contact);
+    contact.is_some_and(|it| member.has_lost_start(cx, it))
 }

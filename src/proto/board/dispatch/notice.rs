@@ -16,24 +16,25 @@ impl Board {
 
     // Long function: one arm for each notice.
     fn dispatch_notice(&mut self, notice: Notice) {
+        let cx = &mut self.cx;
         match notice {
             Notice::Frame { to, bytes, after } => {
                 let address = self.endpoint_of(&to);
-                let links = &mut self.links;
-                links.send_when_linked(&mut self.cx, &to, bytes, after, address);
+                self.links
+                    .send_when_linked(&mut self.cx, &to, bytes, after, address);
             }
             Notice::Unsent { to, reply } => self.handle_message(to, *reply),
             Notice::Unreachable(id) => self.on_peer_failed(&id),
             Notice::LinkLost(id) => self.on_link_lost(&id),
-            Notice::ConnectFailed(remote) => self.member.on_connect_failed(&mut self.cx, remote),
+            Notice::ConnectFailed(remote) => self.member.on_connect_failed(cx, remote),
             Notice::LinkClosed(id) => {
-                self.trust.on_code_link_closed(&self.cx, id);
-                self.pair.on_link_closed(&mut self.cx);
+                self.trust.on_code_link_closed(cx, id);
+                self.pair.on_link_closed(cx);
             }
             Notice::Reached { id, request } => {
                 let reply = self.admit(id, request.membership, request.diskless);
-                let links = &mut self.links;
-                links.answer_request(&mut self.cx, &id, request.call, reply);
+                self.links
+                    .answer_request(&mut self.cx, &id, request.call, reply);
             }
             Notice::Call { to, body, purpose } => self.ring_call(&to, body, purpose),
             Notice::Open {
@@ -42,162 +43,155 @@ impl Board {
                 opening_max,
             } => {
                 if self.links.opening_count() < opening_max {
-                    self.links.open_link(&mut self.cx, remote, wanted);
+                    self.links.open_link(cx, remote, wanted);
                 }
             }
-            Notice::CallBack(id) => self.links.call_back(&mut self.cx, &id),
+            Notice::CallBack(id) => self.links.call_back(cx, &id),
             Notice::CallBackAgain(id) => {
                 if !self.links.routes.is_calling(&id) {
-                    self.links.call_back(&mut self.cx, &id);
+                    self.links.call_back(cx, &id);
                 }
             }
-            Notice::DropLinks => self.links.drop_links(&mut self.cx),
-            Notice::Raised => self.links.drop_links_to_outsiders(&mut self.cx),
-            Notice::Garbage => self.files.note_garbage(&mut self.cx),
+            Notice::DropLinks => self.links.drop_links(cx),
+            Notice::Raised => self.links.drop_links_to_outsiders(cx),
+            Notice::Garbage => self.files.note_garbage(cx),
             Notice::UploadsExpired(records) => self.bucket.expire(records),
-            Notice::RingAbandoned(boards) => self.files.await_former_ring(&mut self.cx, boards),
-            Notice::DropLinksTo(id) => self.links.drop_link_to(&mut self.cx, &id),
+            Notice::RingAbandoned(boards) => self.files.await_former_ring(cx, boards),
+            Notice::DropLinksTo(id) => self.links.drop_link_to(cx, &id),
             Notice::Acknowledged { by, stamp } => self.member.note_acknowledged(&by, stamp),
             Notice::VersionsDiffer { key, one, other } => {
-                self.member.check_conflict(&mut self.cx, &key, one, other)
+                self.member.check_conflict(cx, &key, one, other)
             }
             Notice::ReplicaLags { replica, key } => {
-                self.repair.on_replica_lag(&mut self.cx, replica, &key);
+                self.repair.on_replica_lag(cx, replica, &key);
             }
-            Notice::HandoffWanted => self.repair.request_handoff(&mut self.cx),
-            Notice::HandoffUrgent => self.repair.hurry_handoff(&mut self.cx),
+            Notice::HandoffWanted => self.repair.request_handoff(cx),
+            Notice::HandoffUrgent => self.repair.hurry_handoff(cx),
             Notice::Restored => self.repair.abandon_comparisons(),
             Notice::HandoffAborted => self.repair.abandon_pass(),
             Notice::Lagging(id) => self.repair.handoff.note_lagging(id),
             Notice::CompareReplicas => {
-                self.repair.compare_all_replicas(&mut self.cx);
+                self.repair.compare_all_replicas(cx);
                 self.repair.reset_collection();
             }
             Notice::ReplicaDown(id) => {
-                self.bucket.on_replica_down(&mut self.cx, &id);
-                self.files.on_peer_down(&mut self.cx, &id);
-                self.integrity
-                    .handle_event(&mut self.cx, DataEvent::PeerOffline(id));
-                self.pair.on_offline(&mut self.cx, &id);
+                self.bucket.on_replica_down(cx, &id);
+                self.files.on_peer_down(cx, &id);
+                self.integrity.handle_event(cx, DataEvent::PeerOffline(id));
+                self.pair.on_offline(cx, &id);
                 self.on_peer_failed(&id);
                 self.member.remove_former_identities(&mut self.cx);
             }
             Notice::Discard(reason) => {
                 self.integrity
-                    .handle_event(&mut self.cx, DataEvent::SettingAside(reason));
+                    .handle_event(cx, DataEvent::SettingAside(reason));
                 if reason == AsideReason::Removed {
-                    self.program.prepare_for_ring(&mut self.cx);
+                    self.program.prepare_for_ring(cx);
                 }
                 let has_left = matches!(reason, AsideReason::Left | AsideReason::Removed);
                 if has_left && self.strong.is_founded() {
                     // Strong keys are outdated like records, so the board waits for its ring.
-                    let event = DataEvent::SetAside(self.cx.clock.high_water());
-                    self.integrity.handle_event(&mut self.cx, event);
+                    let event = DataEvent::SetAside(cx.clock.high_water());
+                    self.integrity.handle_event(cx, event);
                 }
-                self.repair.discard_items(&mut self.cx);
+                self.repair.discard_items(cx);
             }
             Notice::Data(event) => self.handle_data_event(event),
-            Notice::Compare(id) => self.repair.compare_soon(&mut self.cx, id),
+            Notice::Compare(id) => self.repair.compare_soon(cx, id),
             // The board lacks blocks until its peer has sent everything again.
-            Notice::HasRoom(id) if id == self.cx.me => {
-                self.pair.start_waiting(&mut self.cx);
-                self.pair.advance(&mut self.cx);
+            Notice::HasRoom(id) if id == cx.me => {
+                self.pair.start_waiting(cx);
+                self.pair.advance(cx);
             }
-            Notice::HasRoom(id) => self.repair.resync(&mut self.cx, id),
+            Notice::HasRoom(id) => self.repair.resync(cx, id),
             Notice::Resync(id) => {
-                self.repair.resync(&mut self.cx, id);
+                self.repair.resync(cx, id);
                 self.pair.on_sync_started();
             }
-            Notice::LoneChanged => self.strong.handle_membership_change(&mut self.cx),
-            Notice::Pair => self.pair.advance(&mut self.cx),
+            Notice::LoneChanged => self.strong.handle_membership_change(cx),
+            Notice::Pair => self.pair.advance(cx),
             Notice::LookUp { operation, key } => {
                 if !self.chord.look_up_coordinator(operation, &key) {
-                    self.bucket.retry_lookup(&mut self.cx, operation);
+                    self.bucket.retry_lookup(cx, operation);
                 }
             }
-            Notice::FutureStamp(key) => self.bucket.start_restamp(&mut self.cx, &key),
-            Notice::Strays(strays) => self.bucket.resolve_strays(&mut self.cx, strays),
+            Notice::FutureStamp(key) => self.bucket.start_restamp(cx, &key),
+            Notice::Strays(strays) => self.bucket.resolve_strays(cx, strays),
             Notice::UpToDate(boards) => {
-                self.member.on_handoff_confirmed(&mut self.cx, &boards);
+                self.member.on_handoff_confirmed(cx, &boards);
                 for id in boards {
-                    self.integrity
-                        .handle_event(&mut self.cx, DataEvent::SentAll(id));
-                    self.pair.on_sent_all(&mut self.cx, id);
+                    self.integrity.handle_event(cx, DataEvent::SentAll(id));
+                    self.pair.on_sent_all(cx, id);
                 }
             }
             Notice::EntriesChanged => {
-                self.pair.advance(&mut self.cx);
-                self.strong.handle_membership_change(&mut self.cx);
-                self.program.members_changed(&mut self.cx);
+                self.pair.advance(cx);
+                self.strong.handle_membership_change(cx);
+                self.program.members_changed(cx);
                 self.files
-                    .on_roster_changed(&mut self.cx, self.trust.keys().revoked());
-                self.bucket.retry_operations(&mut self.cx);
+                    .on_roster_changed(cx, self.trust.keys().revoked());
+                self.bucket.retry_operations(cx);
                 self.members_changed();
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
             Notice::NeighbourhoodChanged => self.watch_neighbourhood(),
-            Notice::YieldCredential => self.trust.yield_credential(&mut self.cx, &mut self.links),
+            Notice::YieldCredential => self.trust.yield_credential(cx, &mut self.links),
             Notice::GossipWith(id) => {
-                let unlinked = self
-                    .trust
-                    .gossip_credential(&mut self.cx, &mut self.links, &id);
+                let unlinked = self.trust.gossip_credential(cx, &mut self.links, &id);
                 self.connect(unlinked);
                 self.program.compare_with(&mut self.cx, &id);
             }
             Notice::OtherRing(id, ring) => self.compare_weights(id, ring, None),
-            Notice::RingChanged { has_parted: true } => self.program.keep_revocations(&mut self.cx),
-            Notice::RingChanged { .. } => self.program.prepare_for_ring(&mut self.cx),
+            Notice::RingChanged { has_parted: true } => self.program.keep_revocations(cx),
+            Notice::RingChanged { .. } => self.program.prepare_for_ring(cx),
             Notice::ContactLearnt(contact) => self.chord.learn(*contact),
             Notice::PeerOnline(id) => {
-                self.pair.on_reachable(&mut self.cx, &id);
-                self.strong.handle_membership_change(&mut self.cx);
-                self.files.note_garbage(&mut self.cx);
-                self.integrity
-                    .handle_event(&mut self.cx, DataEvent::PeerOnline);
-                self.member.remove_former_identities(&mut self.cx);
+                self.pair.on_reachable(cx, &id);
+                self.strong.handle_membership_change(cx);
+                self.files.note_garbage(cx);
+                self.integrity.handle_event(cx, DataEvent::PeerOnline);
+                self.member.remove_former_identities(cx);
                 self.chord.note_alive(id)
             }
             Notice::RingFounded => {
                 // A store that another board wrote holds the strong keys of another ring.
-                self.strong.handle_membership_change(&mut self.cx);
-                self.chord.found_ring(&mut self.cx);
-                self.integrity
-                    .handle_event(&mut self.cx, DataEvent::MembersChanged);
+                self.strong.handle_membership_change(cx);
+                self.chord.found_ring(cx);
+                self.integrity.handle_event(cx, DataEvent::MembersChanged);
             }
             Notice::RingResumed => {
-                trust::drop_uncompared_links(&mut self.cx, &mut self.links, None);
-                self.chord.resume_ring(&mut self.cx);
-                self.integrity
-                    .handle_event(&mut self.cx, DataEvent::MembersChanged);
+                trust::drop_uncompared_links(cx, &mut self.links, None);
+                self.chord.resume_ring(cx);
+                self.integrity.handle_event(cx, DataEvent::MembersChanged);
             }
             Notice::RingEntered { sponsor, anew } => {
-                trust::drop_uncompared_links(&mut self.cx, &mut self.links, Some(sponsor));
-                self.chord.join_ring_at(&mut self.cx, sponsor, anew);
+                trust::drop_uncompared_links(cx, &mut self.links, Some(sponsor));
+                self.chord.join_ring_at(cx, sponsor, anew);
             }
             Notice::RingLeft { orderly } => {
-                self.strong.handle_left(&mut self.cx);
+                self.strong.handle_left(cx);
                 self.chord.leave(orderly)
             }
             Notice::JoinDone(call) => {
-                let reply = self.chord.joined_reply(&mut self.cx);
-                self.cx.out.answer(call, Ok(reply));
+                let reply = self.chord.joined_reply(cx);
+                cx.out.answer(call, Ok(reply));
             }
-            Notice::LeaveStarted => self.integrity.check_receivers(&mut self.cx),
-            Notice::ReceiversChecked(Ok(())) => self.repair.prepare_leave(&mut self.cx),
-            Notice::ReceiversChecked(Err(reason)) => self.member.refuse_leave(&mut self.cx, reason),
-            Notice::LeaveProgress => self.member.extend_leave(&mut self.cx),
+            Notice::LeaveStarted => self.integrity.check_receivers(cx),
+            Notice::ReceiversChecked(Ok(())) => self.repair.prepare_leave(cx),
+            Notice::ReceiversChecked(Err(reason)) => self.member.refuse_leave(cx, reason),
+            Notice::LeaveProgress => self.member.extend_leave(cx),
             Notice::DisklessLeave => self.repair.handoff.begin_counting(),
             Notice::LeaveCancelled => self.repair.handoff.cancel_leave(),
             Notice::LeaveDone(call) => {
                 let (transferred, to) = self.repair.handoff.transferred();
                 let left = Reply::Left { transferred, to };
-                self.cx.out.answer(call, Ok(left));
+                cx.out.answer(call, Ok(left));
             }
-            Notice::ReadyToLeave => self.member.announce_leave(&mut self.cx),
+            Notice::ReadyToLeave => self.member.announce_leave(cx),
             Notice::HandoffDone => {
-                if !self.strong.delays_leave(&mut self.cx) {
-                    self.member.on_handoff_done(&mut self.cx);
+                if !self.strong.delays_leave(cx) {
+                    self.member.on_handoff_done(cx);
                 }
             }
             Notice::Scan { call, page } => {
@@ -206,17 +200,17 @@ impl Board {
                 }
             }
             Notice::StrongPage { scan, page } => {
-                self.bucket.on_strong_page(&mut self.cx, scan, page);
+                self.bucket.on_strong_page(cx, scan, page);
             }
-            Notice::Tell(remark) => self.program.tell(&mut self.cx, &remark),
+            Notice::Tell(remark) => self.program.tell(cx, &remark),
             Notice::TimerFinished { name, version } => {
-                self.program.expire(&mut self.cx, name, version);
+                self.program.expire(cx, name, version);
             }
             Notice::KeysExpired { keys, version } => {
-                self.scheduler.on_keys_expired(&mut self.cx, keys, version);
+                self.scheduler.on_keys_expired(cx, keys, version);
             }
             Notice::KeysRemoved { keys, version } => {
-                self.scheduler.on_keys_removed(&mut self.cx, keys, version);
+                self.scheduler.on_keys_removed(cx, keys, version);
             }
             Notice::Resume { id, call } => self.run_call(id, *call),
             Notice::Ordinary { id, call } => match self.call_ordinary(id, *call) {

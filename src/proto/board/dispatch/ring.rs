@@ -93,22 +93,17 @@ impl Board {
     /// Returns how many more boards may fail before a scan could miss an acknowledged write, or
     /// `None` if it already could. A board that is being resynchronised counts as missing.
     fn spare_boards(&mut self) -> Option<usize> {
-        let is_pair_online = self
-            .cx
-            .pair_boards()
-            .iter()
-            .flatten()
-            .all(|it| self.cx.is_online(it));
-        let mut emptied = self.cx.online_storage_peers();
+        let cx = &mut self.cx;
+        let is_pair_online = cx.pair_boards().iter().flatten().all(|it| cx.is_online(it));
+        let mut emptied = cx.online_storage_peers();
         emptied.retain(|id| self.member.membership.is_resyncing(id));
-        let missing = self.cx.offline_storage_peers().len()
-            + emptied.len()
-            + usize::from(self.cx.is_resyncing);
-        let spare = match self.cx.pair.lone {
-            Some(_) => self.cx.mandated_survivor().map(|_| 0),
-            None if self.cx.pair.has_complete_replica && is_pair_online => Some(0),
-            None => self.cx.missing_boards_max().checked_sub(missing),
+        let missing =
+            cx.offline_storage_peers().len() + emptied.len() + usize::from(cx.is_resyncing);
+        let spare = match cx.pair.lone {
+            Some(_) => cx.mandated_survivor().map(|_| 0),
+            None if cx.pair.has_complete_replica && is_pair_online => Some(0),
+            None => cx.missing_boards_max().checked_sub(missing),
         };
-        spare.filter(|_| !self.cx.is_rejoining())
+        spare.filter(|_| !cx.is_rejoining())
     }
 }

@@ -18,48 +18,39 @@ impl Board {
     // Long function: one arm for each purpose.
     pub fn handle_loaded(&mut self, now: Now, id: LoadId, result: Result<Loaded, StoreError>) {
         self.cx.now = now;
-        let Some(purpose) = self.cx.loads.remove(&id) else {
+        let cx = &mut self.cx;
+        let Some(purpose) = cx.loads.remove(&id) else {
             return;
         };
         match purpose {
-            LoadPurpose::LocalRead(operation) => {
-                self.bucket.on_local_read(&mut self.cx, operation, result)
-            }
+            LoadPurpose::LocalRead(operation) => self.bucket.on_local_read(cx, operation, result),
             LoadPurpose::PeerRead { from, operation } => {
-                self.bucket
-                    .answer_read(&mut self.cx, from, operation, result);
+                self.bucket.answer_read(cx, from, operation, result);
             }
-            LoadPurpose::List(call) => self.bucket.on_list_loaded(&mut self.cx, call, result),
-            LoadPurpose::PeerList { from, call } => {
-                self.bucket.answer_list(&mut self.cx, from, call, result)
-            }
+            LoadPurpose::List(call) => self.bucket.on_list_loaded(cx, call, result),
+            LoadPurpose::PeerList { from, call } => self.bucket.answer_list(cx, from, call, result),
             LoadPurpose::PeerDiffering {
                 from,
                 call,
                 peer_page,
             } => self
                 .bucket
-                .on_heads_loaded(&mut self.cx, from, call, peer_page, result),
+                .on_heads_loaded(cx, from, call, peer_page, result),
             LoadPurpose::PeerValue {
                 task,
                 position,
                 key,
-            } => self
-                .bucket
-                .on_value_loaded(&mut self.cx, task, position, key, result),
-            LoadPurpose::ScanLocal(scan) => self.bucket.on_local_page(&mut self.cx, scan, result),
-            LoadPurpose::HandoffPage => self.repair.on_handoff_page(&mut self.cx, result),
+            } => self.bucket.on_value_loaded(cx, task, position, key, result),
+            LoadPurpose::ScanLocal(scan) => self.bucket.on_local_page(cx, scan, result),
+            LoadPurpose::HandoffPage => self.repair.on_handoff_page(cx, result),
             LoadPurpose::HandoffItem(operation) => {
-                self.repair.on_handoff_item(&mut self.cx, operation, result)
+                self.repair.on_handoff_item(cx, operation, result)
             }
-            LoadPurpose::Discard => self.repair.discard_page(&mut self.cx, result),
+            LoadPurpose::Discard => self.repair.discard_page(cx, result),
             LoadPurpose::VersionCheck { task, position } => {
-                self.bucket
-                    .on_version_loaded(&mut self.cx, task, position, result)
+                self.bucket.on_version_loaded(cx, task, position, result)
             }
-            LoadPurpose::SyncBegin(operation) => {
-                self.repair.on_tree_loaded(&mut self.cx, operation, result)
-            }
+            LoadPurpose::SyncBegin(operation) => self.repair.on_tree_loaded(cx, operation, result),
             LoadPurpose::SyncAnswer {
                 from,
                 operation,
@@ -67,25 +58,21 @@ impl Board {
                 names_ranges,
             } => {
                 let asked = (from, operation, names_ranges);
-                self.repair
-                    .answer_sync(&mut self.cx, asked, &request, result)
+                self.repair.answer_sync(cx, asked, &request, result)
             }
-            LoadPurpose::TombstoneCount => self.repair.on_tombstone_count(&mut self.cx, result),
-            LoadPurpose::TombstonePage => self.repair.on_tombstone_page(&mut self.cx, result),
-            LoadPurpose::Restamp(key) => self.bucket.on_restamp_loaded(&mut self.cx, key, result),
-            LoadPurpose::Sweep => self.scheduler.on_sweep_page(&mut self.cx, result),
+            LoadPurpose::TombstoneCount => self.repair.on_tombstone_count(cx, result),
+            LoadPurpose::TombstonePage => self.repair.on_tombstone_page(cx, result),
+            LoadPurpose::Restamp(key) => self.bucket.on_restamp_loaded(cx, key, result),
+            LoadPurpose::Sweep => self.scheduler.on_sweep_page(cx, result),
             LoadPurpose::Scan { leader, cycle } => {
-                self.files
-                    .on_scan_loaded(&mut self.cx, (leader, cycle), result)
+                self.files.on_scan_loaded(cx, (leader, cycle), result)
             }
             LoadPurpose::OwnRecord(call, key) => self.on_own_record(call, key, result),
-            LoadPurpose::Usage { from } => self.files.on_usage_loaded(&mut self.cx, from, result),
-            LoadPurpose::Data(purpose) => {
-                self.integrity.handle_loaded(&mut self.cx, purpose, result)
-            }
-            LoadPurpose::Rescue(number) => self.pair.rescue.on_loaded(&mut self.cx, number, result),
+            LoadPurpose::Usage { from } => self.files.on_usage_loaded(cx, from, result),
+            LoadPurpose::Data(purpose) => self.integrity.handle_loaded(cx, purpose, result),
+            LoadPurpose::Rescue(number) => self.pair.rescue.on_loaded(cx, number, result),
             LoadPurpose::Weight => self.on_weight_loaded(result),
-            LoadPurpose::StrongRows => self.strong.handle_rows(&mut self.cx, result),
+            LoadPurpose::StrongRows => self.strong.handle_rows(cx, result),
         }
         self.settle();
     }
@@ -99,7 +86,8 @@ impl Board {
         result: Result<Vec<Outcome>, StoreError>,
     ) {
         self.cx.now = now;
-        let Some(purpose) = self.cx.stores.remove(&id) else {
+        let cx = &mut self.cx;
+        let Some(purpose) = cx.stores.remove(&id) else {
             return;
         };
         let write = match &purpose {
@@ -108,58 +96,50 @@ impl Board {
             _ => None,
         };
         if result.is_ok() {
-            self.integrity.note_commit(&self.cx);
+            self.integrity.note_commit(cx);
             if write.is_some() {
-                self.cx.spin_up.note_write(now.time);
+                cx.spin_up.note_write(now.time);
             }
         }
         if let Err(error) = &result {
             if !error.is_clean() {
-                self.pair.start_waiting(&mut self.cx);
+                self.pair.start_waiting(cx);
             }
             self.links.drop_waiting_for(id);
-            self.integrity
-                .on_store_failed(&mut self.cx, write.map(|it| it.stamp));
+            self.integrity.on_store_failed(cx, write.map(|it| it.stamp));
         } else if write.is_some_and(|it| it.key.is_own()) {
-            self.integrity.on_file_item(&mut self.cx);
+            self.integrity.on_file_item(cx);
         }
         // The write is the last change of its batch. A restamped write first drops the old version.
         let outcome = result.map(|outcomes| outcomes.last().copied().unwrap_or(Outcome::Stored));
-        self.bucket
-            .check_future_stamp(&mut self.cx, &purpose, &outcome);
+        self.bucket.check_future_stamp(cx, &purpose, &outcome);
         match purpose {
             StorePurpose::LocalWrite {
                 operation,
                 attempt,
                 accepted,
             } => {
-                self.repair.on_item_stored(&mut self.cx, accepted);
-                self.bucket
-                    .on_local_write(&mut self.cx, operation, attempt, outcome);
+                self.repair.on_item_stored(cx, accepted);
+                self.bucket.on_local_write(cx, operation, attempt, outcome);
             }
             StorePurpose::PeerWrite {
                 from,
                 operation,
                 accepted,
             } => {
-                self.repair.on_item_stored(&mut self.cx, accepted);
-                self.bucket
-                    .answer_write(&mut self.cx, from, operation, outcome);
+                self.repair.on_item_stored(cx, accepted);
+                self.bucket.answer_write(cx, from, operation, outcome);
             }
-            StorePurpose::Roster => {
-                self.member
-                    .on_roster_stored(&mut self.cx, id, outcome.map(|_| ()))
-            }
+            StorePurpose::Roster => self.member.on_roster_stored(cx, id, outcome.map(|_| ())),
             StorePurpose::Dropped(count) => {
-                self.repair
-                    .on_items_dropped(&mut self.cx, outcome.is_ok(), count)
+                self.repair.on_items_dropped(cx, outcome.is_ok(), count)
             }
-            StorePurpose::Discarded => self.repair.on_page_discarded(&mut self.cx, outcome.is_ok()),
+            StorePurpose::Discarded => self.repair.on_page_discarded(cx, outcome.is_ok()),
             StorePurpose::Lineage(Some(it)) if outcome.is_ok() => {
                 self.member.lineage.on_durable(*it)
             }
-            StorePurpose::Identity(Some(clone)) => trust::on_yield_stored(&mut self.cx, *clone),
-            StorePurpose::Reset => self.trust.on_reset_stored(&mut self.cx, outcome.is_ok()),
+            StorePurpose::Identity(Some(clone)) => trust::on_yield_stored(cx, *clone),
+            StorePurpose::Reset => self.trust.on_reset_stored(cx, outcome.is_ok()),
             StorePurpose::Collected
             | StorePurpose::Identity(None)
             | StorePurpose::Lineage(_)
@@ -168,32 +148,23 @@ impl Board {
             | StorePurpose::Awaited
             | StorePurpose::Schedule => {}
             StorePurpose::Strong(ticket) => {
-                self.strong
-                    .handle_log_stored(&mut self.cx, ticket, outcome.is_ok())
+                self.strong.handle_log_stored(cx, ticket, outcome.is_ok())
             }
             StorePurpose::StrongGrant(to) => {
-                self.strong
-                    .handle_grant_stored(&mut self.cx, to, outcome.is_ok())
+                self.strong.handle_grant_stored(cx, to, outcome.is_ok())
             }
-            StorePurpose::StrongFounded => self
-                .strong
-                .handle_group_stored(&mut self.cx, outcome.is_ok()),
-            StorePurpose::Raise => self.files.on_raise_stored(&mut self.cx, outcome.err()),
+            StorePurpose::StrongFounded => self.strong.handle_group_stored(cx, outcome.is_ok()),
+            StorePurpose::Raise => self.files.on_raise_stored(cx, outcome.err()),
             StorePurpose::Scan { leader, cycle } => {
                 self.files
-                    .on_scan_stored(&mut self.cx, (leader, cycle), outcome.is_ok())
+                    .on_scan_stored(cx, (leader, cycle), outcome.is_ok())
             }
             StorePurpose::Data(purpose) => {
-                self.integrity
-                    .handle_stored(&mut self.cx, purpose, outcome.is_ok())
+                self.integrity.handle_stored(cx, purpose, outcome.is_ok())
             }
-            StorePurpose::Pair => self.pair.on_stored(&mut self.cx, id, outcome.is_ok()),
-            StorePurpose::Rescue(number) => {
-                self.pair
-                    .rescue
-                    .on_stored(&mut self.cx, number, outcome.is_ok())
-            }
-            StorePurpose::Program => self.program.on_stored(&mut self.cx, id, outcome.is_ok()),
+            StorePurpose::Pair => self.pair.on_stored(cx, id, outcome.is_ok()),
+            StorePurpose::Rescue(number) => self.pair.rescue.on_stored(cx, number, outcome.is_ok()),
+            StorePurpose::Program => self.program.on_stored(cx, id, outcome.is_ok()),
         }
         self.settle();
     }

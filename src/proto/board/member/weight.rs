@@ -39,7 +39,6 @@ pub(super) struct Weights {
     walk: Option<(u64, u32, RecordWalk)>,
     /// The bytes of the store, and when the walk ended.
     sum: Option<(u64, Time)>,
-
     peers: OtherRings,
     /// The members that are in another ring by now, each with the ring that still lists it.
     departed: BTreeSet<(Id, ClusterId)>,

@@ -139,10 +139,9 @@ impl Trust {
 
     /// Returns whether the limit allows another link for proving a code.
     pub(super) fn has_room_for_code(&mut self, links: &Links) -> bool {
-        self.join_code
-            .links
-            .retain(|id, _| links.links.contains_key(id));
-        self.join_code.links.len() < limit::JOIN_CODE_LINKS_MAX
+        let proving = &mut self.join_code.links;
+        proving.retain(|id, _| links.links.contains_key(id));
+        proving.len() < limit::JOIN_CODE_LINKS_MAX
     }
 
     /// Records that this link's hello was accepted only to prove a code.

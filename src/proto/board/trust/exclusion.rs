@@ -156,15 +156,12 @@ impl Trust {
         let has_key = hello.kids.contains(&self.keys.keyring().current.kid().0);
         if self.knows_board(cx, &id) && (!has_key || self.keys.is_revoked(&id)) {
             let first = self.recent_attempts(cx, &id).map_or(now, |it| it.first);
-            let last = now;
-            self.exclusions.attempts.insert(
-                id,
-                Attempts {
-                    first,
-                    last,
-                    endpoint,
-                },
-            );
+            let attempts = Attempts {
+                first,
+                last: now,
+                endpoint,
+            };
+            self.exclusions.attempts.insert(id, attempts);
         }
     }
 

@@ -87,7 +87,7 @@ impl Trust {
     }
 
     /// Returns whether the keyring file has the current keys.
-    pub(super) fn is_keyring_stored(&self) -> bool {
+    pub(in crate::board) fn is_keyring_stored(&self) -> bool {
         self.is_keyring_settled() && self.key_store.problem.is_none()
     }
 

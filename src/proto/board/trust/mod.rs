@@ -36,6 +36,7 @@ pub(super) use hello::{HelloOutcome, apply_handshake_step};
 pub(super) use identity::{CloneVerdict, StoreState, on_yield_stored};
 pub(super) use offer::Departure;
 pub(super) use release::release_problem;
+pub(super) use reset::delay_reset;
 pub(super) use rotation::{Absence, RotationEnd};
 pub(super) use separation::{RETRY_TIME, SideOutcome, drop_uncompared_links};
 

@@ -111,15 +111,7 @@ impl Trust {
             self.keys.release_key();
         }
         self.answer_when_stored(cx, call);
-        cx.rearm(cx.now.time + RESET_DELAY, Timer::Reset);
-    }
-
-    /// Returns whether the new cluster key is durable, so that the identity may change.
-    pub(in crate::board) fn on_reset_timer(&self, cx: &mut Context) -> bool {
-        if !self.is_keyring_stored() {
-            cx.rearm(cx.now.time + RESET_DELAY, Timer::Reset);
-        }
-        self.is_keyring_stored()
+        delay_reset(cx);
     }
 
     /// Restores the record of the former ring.
@@ -171,6 +163,11 @@ impl Trust {
         let change = record(self.reset.former.as_ref().map(|(former, _)| former));
         cx.store(Batch::new(vec![change]), StorePurpose::Identity(None));
     }
+}
+
+/// Arms the timer after which the board takes a new identity, if its new key is durable by then.
+pub(in crate::board) fn delay_reset(cx: &mut Context) {
+    cx.rearm(cx.now.time + RESET_DELAY, Timer::Reset);
 }
 
 fn record(former: Option<&FormerRing>) -> Change {

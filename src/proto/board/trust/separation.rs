@@ -75,14 +75,9 @@ pub(in crate::board) enum SideOutcome {
     SendKey,
     /// This ring stays, and accepts that board without the owner.
     Accept(Id),
-    /// This board leaves its side for the ring that has accepted it.
-    Part {
-        sponsor: Id,
-        /// That ring has had this board's records up to this timestamp.
-        horizon: Option<Stamp>,
-        /// That ring's cluster key, if this side has replaced it.
-        return_to: Option<Kid>,
-    },
+    /// This board leaves its side for the ring of that sponsor, which has had its records up to the
+    /// timestamp. The key is that ring's, if this side has replaced it.
+    Part(Id, Option<Stamp>, Option<Kid>),
 }
 
 /// Returns whether the boards with these hellos must exchange their sides.
@@ -164,12 +159,9 @@ impl Trust {
             return None;
         };
         let is_same_ring = (hello.cluster.as_ref()).is_some_and(|it| cx.is_own_ring(&it.id));
+        let is_expected = |it: &Side| is_same_ring && it.board == hello.contact.id;
         let theirs = match message {
-            Message::Integrity(IntegrityMessage::Side(it))
-                if is_same_ring && it.board == hello.contact.id =>
-            {
-                it
-            }
+            Message::Integrity(IntegrityMessage::Side(it)) if is_expected(&it) => it,
             _ => {
                 links.drop_link(cx, id, true);
                 return None;
@@ -214,18 +206,14 @@ impl Trust {
             return Some(SideOutcome::SendKey);
         }
         links.drop_link(cx, id, true);
-        if parts {
-            return Some(SideOutcome::Part {
-                sponsor: peer,
-                horizon: theirs.horizon,
-                return_to,
-            });
-        } else if decides == Some(true) && !self.keys.is_accepted(&peer) {
-            return Some(SideOutcome::Accept(peer));
-        } else if decides == Some(false) {
+        if !parts && decides == Some(false) {
             cx.rearm(cx.now.time + RETRY_TIME, Timer::Connect(peer));
         }
-        None
+        let accepts = decides == Some(true) && !self.keys.is_accepted(&peer);
+        match parts {
+            true => Some(SideOutcome::Part(peer, theirs.horizon, return_to)),
+            false => accepts.then_some(SideOutcome::Accept(peer)),
+        }
     }
 
     fn note_meeting(&mut self, cx: &mut Context, peer: Id, meeting: Meeting) {
