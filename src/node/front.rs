@@ -7,6 +7,7 @@ use roundel_media::MediaFrontEnd;
 use roundel_restic::ResticFrontEnd;
 use roundel_s3::S3FrontEnd;
 use roundel_service::front::FrontEnds;
+use roundel_service::method::Table;
 use roundel_site::SiteFrontEnd;
 use roundel_webdav::WebDavFrontEnd;
 
@@ -22,4 +23,9 @@ pub fn front_ends() -> FrontEnds {
         .with::<DeCubeFrontEnd>()
         .with::<SiteFrontEnd>()
         .with::<CouncilFrontEnd>()
+}
+
+/// Returns the methods of the core and of every front end.
+pub fn method_table() -> Table {
+    roundel_service::method_table(&front_ends())
 }

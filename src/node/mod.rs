@@ -75,7 +75,7 @@ use roundel_runtime::update::Images;
 use roundel_security::cipher::has_aes_instructions;
 use roundel_security::identity::{Identity, Signer};
 use roundel_service::front::Resources;
-use roundel_service::method::Table;
+
 use roundel_service::update::Installer;
 use roundel_service::upnp::device;
 use roundel_service::web::PRESENTATION_PATH;
@@ -83,7 +83,7 @@ use roundel_service::{BoardHandle, Service};
 use roundel_wire::description::Description;
 
 pub use failure::RunError;
-pub use front::front_ends;
+pub use front::{front_ends, method_table};
 pub use process::{RunOptions, run, run_supervised, run_with};
 
 use failure::system;
@@ -331,7 +331,7 @@ impl Node {
         let service = Service::new(
             BoardHandle::new(handle.clone()),
             environment,
-            Table::standard(),
+            method_table(),
             front_ends(),
         );
         let slot = discovery.clone();

@@ -13,7 +13,7 @@ use roundel_proto::board::DryRun;
 use roundel_wire::jsonrpc::{Code, Json};
 
 use super::Failure;
-use super::method::Outcome;
+use super::failure::Outcome;
 use super::registry::Registry;
 
 /// The maximum size of the recorded changes, which are held in memory and returned in one response.

@@ -28,8 +28,21 @@ pub struct Failure {
     pub message: Cow<'static, str>,
     /// An object with at least `reason`.
     pub data: Option<Box<RawValue>>,
+    pub(crate) remedy: Remedy,
+}
+
+/// The result of a method. By default it is encoded already.
+pub type Outcome<T = Box<RawValue>> = Result<T, Failure>;
+
+/// The way in which the service itself can recover from a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Remedy {
+    /// The client gets the failure.
+    None,
     /// The call has changed nothing, and would get further in a confirmed ring.
-    pub(crate) needs_confirmation: bool,
+    Confirm,
+    /// A dry run cannot simulate the call. It lists the call, with the result null.
+    Skip,
 }
 
 /// The data of most failures.
@@ -79,7 +92,7 @@ impl Failure {
             code: code.number(),
             message: code.message().into(),
             data: to_raw_value(data).ok(),
-            needs_confirmation: false,
+            remedy: Remedy::None,
         }
     }
 
@@ -88,8 +101,16 @@ impl Failure {
         let reason = "the ring is not confirmed yet; set a password on the web page, or run \
                       `roundel key confirm`";
         Failure {
-            needs_confirmation: true,
+            remedy: Remedy::Confirm,
             ..Failure::new(Code::Unauthorized, reason)
+        }
+    }
+
+    /// Ends a method at a change that a dry run cannot simulate.
+    pub(crate) fn not_simulated() -> Self {
+        Failure {
+            remedy: Remedy::Skip,
+            ..Failure::params("this call has no dry run; run it for real")
         }
     }
 
@@ -118,7 +139,7 @@ impl Failure {
             code: error.code,
             message: error.message.clone().into_owned().into(),
             data: error.data.map(Json::to_raw),
-            needs_confirmation: false,
+            remedy: Remedy::None,
         }
     }
 

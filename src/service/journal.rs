@@ -7,18 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use roundel_base::call::{Event, MemberView};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
-use roundel_base::limit;
 use roundel_base::member::Standing;
-use roundel_base::object;
 use roundel_base::strong::{RecoverySource, is_strong};
 use roundel_base::sync::lock;
 use roundel_base::text::counted;
 use roundel_base::time::{Now, UNSET_BELOW_MS};
+use roundel_base::{limit, object};
 
 /// The events that routes and triggers can subscribe to. Only the ring's events are journaled.
 pub(super) const EVENTS: [&str; 28] = [
@@ -58,7 +58,7 @@ const CONFLICT: &str = "conflict";
 const SHOWN_KEY_CHARS: usize = 48;
 
 /// A journaled event.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Entry {
     /// The sequence number, counted from 1 since the board started.
     pub number: u64,
@@ -69,6 +69,7 @@ pub struct Entry {
     /// The event's name, as used in triggers.
     pub event: &'static str,
     /// The board that the event concerns.
+    #[schemars(with = "Option<String>")]
     pub node: Option<Id>,
     /// A description: a full sentence, or a phrase that follows the board's name.
     pub text: String,

@@ -18,7 +18,7 @@
 //! |---|---|
 //! | [`http`] | authentication, checks and routing of requests; health and metrics |
 //! | `rpc` | JSON-RPC documents, their destinations, and retries |
-//! | [`method`] | the table of JSON-RPC methods |
+//! | [`method`] | the rows, parameters and results of JSON-RPC methods |
 //! | [`call`] | the typed entry: authorisation, request counter, audit log, triggers |
 //! | [`quota`] | limits on memory and work, for each source address and in total |
 //! | `backup` | the backups in the ring, and whether they can run |
@@ -81,7 +81,7 @@ pub mod quota;
 mod registry;
 pub mod relay;
 pub mod rpc;
-mod setting;
+pub mod setting;
 pub mod stream;
 pub mod update;
 pub mod upnp;
@@ -119,7 +119,7 @@ use roundel_wire::ssdp::ConfigId;
 
 use http::caller::AccessPolicy;
 use journal::Journal;
-use method::Table;
+use method::{Method, Table};
 use program::device::DeviceClient;
 use roundel_proto::admission::Admission;
 use web::feed::Feed;
@@ -200,6 +200,56 @@ pub struct Environment {
     pub reply_delay_mean_ms: u64,
     /// Random seed for the reply delay, the choice of a random board and the RND1 challenge secret.
     pub seed: [u8; 32],
+}
+
+/// The rows of the core's methods, one list for each file.
+const METHODS: &[&[Method]] = &[
+    method::ring::METHODS,
+    method::bucket::METHODS,
+    method::merge::METHODS,
+    method::transaction::METHODS,
+    method::watch::METHODS,
+    method::strong::METHODS,
+    file::method::METHODS,
+    file::bucket::METHODS,
+    file::path::METHODS,
+    file::history::method::METHODS,
+    file::history::undo::METHODS,
+    backup::method::METHODS,
+    method::state::METHODS,
+    method::stats::METHODS,
+    method::key::METHODS,
+    setting::separate::METHODS,
+    method::update::METHODS,
+    method::machine::METHODS,
+    erasure::METHODS,
+    erasure::former::METHODS,
+    method::check::METHODS,
+    failover::method::METHODS,
+    method::health::METHODS,
+    notify::method::METHODS,
+    method::peer::METHODS,
+    method::message::METHODS,
+    program::method::METHODS,
+    program::show::METHODS,
+    program::job::METHODS,
+    program::delay::METHODS,
+    program::registry::METHODS,
+    program::credential::METHODS,
+    program::exposure::METHODS,
+    ownership::published::METHODS,
+    program::hook::METHODS,
+    program::s3_key::METHODS,
+    failover::authority::METHODS,
+    program::certificate::METHODS,
+    program::label::METHODS,
+    method::openrpc::METHODS,
+];
+
+/// Returns the methods of the core and of these front ends.
+pub fn method_table(front_ends: &front::FrontEnds) -> Table {
+    let theirs = front_ends.iter().flat_map(front::FrontEnd::methods);
+    Table::of(METHODS.iter().chain(theirs).copied().flatten())
 }
 
 /// Handles client requests for one board.
@@ -374,10 +424,6 @@ impl Service {
 
     fn former(&self) -> erasure::former::Former<'_> {
         erasure::former::Former::new(self)
-    }
-
-    fn erasure(&self) -> erasure::Erasure<'_> {
-        erasure::Erasure::new(self)
     }
 
     fn backups(&self) -> backup::Backups<'_> {

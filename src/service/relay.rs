@@ -6,7 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use roundel_base::id::Id;
@@ -40,7 +41,7 @@ pub enum LogRequest {
 
 /// The kind of a log entry. It identifies audit lines, so it is never taken from a client's text or
 /// from another board.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum EntryKind {
     /// Text from a client, a script, a ZRE peer or another board.
@@ -77,24 +78,25 @@ pub struct Entry {
     pub text: String,
 }
 
-/// An entry as JSON.
-#[derive(Debug, Serialize)]
-pub(super) struct EntryRow<'a> {
-    number: u64,
-    time: Option<String>,
-    board: Id,
-    kind: EntryKind,
-    text: &'a str,
+/// An entry as `get_messages` shows it.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct EntryRow {
+    pub number: u64,
+    pub time: Option<String>,
+    #[schemars(with = "String")]
+    pub board: Id,
+    pub kind: EntryKind,
+    pub text: String,
 }
 
-impl<'a> From<&'a Entry> for EntryRow<'a> {
-    fn from(entry: &'a Entry) -> Self {
+impl From<&Entry> for EntryRow {
+    fn from(entry: &Entry) -> Self {
         EntryRow {
             number: entry.number,
             time: entry.time.map(|time| time.to_string()),
             board: entry.board,
             kind: entry.kind,
-            text: &entry.text,
+            text: entry.text.clone(),
         }
     }
 }

@@ -9,7 +9,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::update::{Unfit, UpdateError};
@@ -38,7 +39,7 @@ pub enum UpdateRequest {
 }
 
 /// The progress of an upload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Default, Deserialize, JsonSchema)]
 pub struct UploadProgress {
     /// Bytes of the root file system stored so far.
     pub written: u64,
@@ -47,7 +48,8 @@ pub struct UploadProgress {
 }
 
 /// The image from which a board was booted.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Default, Deserialize, JsonSchema)]
+#[serde(default)]
 pub struct Image {
     /// The board type, as passed to `image/build.sh`.
     pub board: String,
@@ -66,7 +68,7 @@ pub struct Image {
 }
 
 /// The outcome of an update.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Default, Deserialize, JsonSchema)]
 pub struct LastUpdate {
     /// One of `waiting` (for the system to pick it up), `trying`, `good`, `back` (rolled back to
     /// the previous image) and `refused` (never booted).

@@ -6,7 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_wire::jsonrpc::Code;
@@ -34,13 +35,14 @@ pub enum ZreReply {
 }
 
 /// An online peer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Peer {
     /// The peer's id, which changes each time its program starts.
     pub id: String,
     /// The name that the peer announces.
     pub name: String,
     /// The peer's address.
+    #[schemars(with = "String")]
     pub address: SocketAddr,
     /// The groups that the peer has joined.
     pub groups: Vec<String>,

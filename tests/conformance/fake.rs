@@ -394,7 +394,7 @@ impl Default for Setup {
     fn default() -> Self {
         Setup {
             id: Id::of(b"fake"),
-            table: Table::standard(),
+            table: roundel::node::method_table(),
             options: Options::new(|_| false),
             env: Box::new(|_| {}),
         }

@@ -6,66 +6,61 @@
 
 use bytes::Bytes;
 use roundel::base::id::Id;
-use roundel::service::Failure;
-use roundel::service::method::{Args, Method, Param, Run, Scope, Table, Takes};
+use roundel::service::context::CallContext;
+use roundel::service::method::{Outcome, Table};
+use roundel::service::{Environment, methods, params};
 use roundel::wire::httpu::{Headers, Request, Response};
-use serde_json::value::to_raw_value;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use crate::fake::{DEADLINE, ServedBoard, Setup, served, served_with};
 
-/// A method that returns null.
-fn method(name: &'static str, takes: Takes) -> Method {
-    Method {
-        name,
-        aliases: &[],
-        reads: false,
-        scope: Scope::Read,
-        takes,
-        result: "",
-        doc: "",
-        run: Run::Here(|_, _| Ok(to_raw_value(&()).unwrap())),
+// The methods that the specification's examples call; `foobar` and `foo.get` are not among them.
+methods! {
+    /// Subtracts.
+    subtract: Read, Ring, Reads, Plain;
+    /// Adds.
+    sum: Read, Ring, Reads, Plain;
+    /// Returns a constant.
+    get_data: Read, Ring, Reads, Plain;
+    /// Returns null.
+    silent as "update": Read, Ring, Reads, Plain;
+    /// Returns null.
+    silent as "notify_hello": Read, Ring, Reads, Plain;
+    /// Returns null.
+    silent as "notify_sum": Read, Ring, Reads, Plain;
+}
+
+params! {
+    struct Numbers {
+        /// a number
+        minuend: u32,
+        /// a number
+        subtrahend: u32,
     }
 }
 
-const NUMBERS: &[Param] = &[
-    Param::required("minuend", "a number"),
-    Param::required("subtrahend", "a number"),
-];
+async fn subtract(_: &Environment, params: Numbers, _: &CallContext) -> Outcome<i64> {
+    Ok(i64::from(params.minuend) - i64::from(params.subtrahend))
+}
 
-/// The methods the specification's examples call; `foobar` and `foo.get` are not among them.
+async fn sum(_: &Environment, params: Box<RawValue>, _: &CallContext) -> Outcome<i64> {
+    let terms: Vec<i64> = serde_json::from_str(params.get()).unwrap();
+    Ok(terms.iter().sum())
+}
+
+async fn get_data(_: &Environment, (): (), _: &CallContext) -> Outcome<Value> {
+    Ok(json!(["hello", 5]))
+}
+
+async fn silent(_: &Environment, _: Box<RawValue>, _: &CallContext) -> Outcome<()> {
+    Ok(())
+}
+
 fn table() -> Table {
-    fn number(args: &Args<'_>, name: &str) -> Result<i64, Failure> {
-        let text = args.raw(name).expect("required").text();
-        text.parse()
-            .map_err(|_| Failure::params("a number, please"))
-    }
-    let subtract = Method {
-        run: Run::Here(|_, args| {
-            let difference = number(args, "minuend")? - number(args, "subtrahend")?;
-            Ok(to_raw_value(&difference).unwrap())
-        }),
-        ..method("subtract", Takes::Params(NUMBERS))
-    };
-    let sum = Method {
-        run: Run::Here(|_, args| {
-            let terms: Vec<i64> = serde_json::from_str(args.text().unwrap().text()).unwrap();
-            Ok(to_raw_value(&terms.iter().sum::<i64>()).unwrap())
-        }),
-        ..method("sum", Takes::Anything)
-    };
-    let get_data = Method {
-        run: Run::Here(|_, _| Ok(to_raw_value(&("hello", 5)).unwrap())),
-        ..method("get_data", Takes::Anything)
-    };
-    let silent = ["update", "notify_hello", "notify_sum"].map(|name| method(name, Takes::Anything));
-    let methods: Vec<_> = [subtract, sum, get_data]
-        .into_iter()
-        .chain(silent)
-        .collect();
-    Table::of(&*methods.leak())
+    Table::of(METHODS)
 }
 
 /// The transport over which a document is sent.

@@ -1,6 +1,5 @@
 //! Generic third-party JSON-RPC libraries call a board at `/jsonrpc`.
 
-use roundel::service::method::Table;
 use roundel_test_support::lab::Lab;
 
 use crate::ROUNDEL;
@@ -40,7 +39,7 @@ fn discovery_document_conforms_to_the_openrpc_meta_schema() {
     let at = node.endpoint().to_string();
     let arguments = [&script("openrpc.js"), &at, &installed("library")];
     let output = lab.board(0).output("node", &arguments.map(String::as_str));
-    let methods = Table::standard().methods().len();
+    let methods = roundel::node::method_table().methods().len();
     let expected = format!("{methods} methods, valid: true\nwith a wrong type, valid: false\n");
     assert!(output.contains(&expected), "{output}");
 }

@@ -153,7 +153,7 @@ fn collect_all_output(board: &Daemon) -> Vec<u8> {
     let mut printed = Vec::new();
     let node = board.address.to_string();
     let mut call_count = 0;
-    for method in roundel::service::method::Table::standard().methods() {
+    for method in roundel::node::method_table().methods() {
         // These would make the board leave, or replace the key that the test searches for.
         if ["leave_ring", "rotate_key"].contains(&method.name) {
             continue;

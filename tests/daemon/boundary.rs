@@ -5,7 +5,7 @@
 
 use roundel::base::limit;
 use roundel::security::key::ClusterKey;
-use roundel::service::method::{Method, Param, Table, Takes};
+use roundel::service::method::{Method, Param, Takes};
 use roundel_test_support::client;
 use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
@@ -61,7 +61,7 @@ fn is_given(method: &Method, param: &Param) -> bool {
 
 /// Values of every type, at and past the general limits and those in the parameter's description.
 fn values(param: &Param) -> Vec<Value> {
-    let kind = param.kind.replace(',', "");
+    let kind = param.doc.replace(',', "");
     let words = kind.split(|letter: char| !letter.is_ascii_digit());
     let stated: Vec<u64> = words.filter_map(|word| word.parse().ok()).collect();
     let mut values = vec![
@@ -121,8 +121,13 @@ fn request(method: &Method, params: &Map<String, Value>) -> String {
 
 /// The requests for one method.
 fn requests(method: &Method) -> Vec<String> {
-    const ANYTHING: &[Param] = &[Param::optional("value", "any JSON")];
-    let params = match method.takes {
+    const ANYTHING: &[Param] = &[Param {
+        name: "value",
+        doc: "any JSON",
+        types: "",
+        required: false,
+    }];
+    let params = match method.takes() {
         Takes::Params(params) => params,
         Takes::Anything => ANYTHING,
     };
@@ -170,7 +175,7 @@ fn boundary_parameters_get_result_or_error_with_reason() {
                 _ => Err(format!("{state:?}")),
             }
         });
-        let mut methods = Table::standard().methods().to_vec();
+        let mut methods = roundel::node::method_table().methods().to_vec();
         methods.sort_by_key(|method| LAST.iter().position(|name| *name == method.name));
         for method in methods {
             if LAST[..2].contains(&method.name) {

@@ -28,7 +28,6 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use roundel::config::{Config, ConfigError, File};
-use roundel::service::method::Table;
 use roundel_test_support::daemon::{Daemon, Launch};
 use roundel_test_support::namespace::{self, isolated};
 use roundel_test_support::process;
@@ -349,7 +348,7 @@ fn manual_commands_produce_documented_output() {
 fn manual_lists_every_method_with_curl_example() {
     let curls = steps(page("docs/reference/method-examples.md")).into_iter();
     let curls: Vec<Step> = curls.filter(|it| it.command.starts_with("curl ")).collect();
-    for method in Table::standard().methods() {
+    for method in roundel::node::method_table().methods() {
         let named = format!("\"method\":\"{}\"", method.name);
         assert!(
             curls.iter().any(|step| step.command.contains(&named)),
@@ -371,7 +370,7 @@ fn manual_lists_every_method_with_curl_example() {
 fn reference_has_the_table_of_methods() {
     let name = "docs/reference/methods.md";
     let (introduction, _) = page(name).split_once("| Method |").unwrap();
-    let expected = introduction.to_owned() + &Table::standard().markdown();
+    let expected = introduction.to_owned() + &roundel::node::method_table().markdown();
     if std::env::var_os("ROUNDEL_BLESS").is_some() {
         return fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join(name), expected).unwrap();
     }

@@ -18,7 +18,6 @@ use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::store::META_RAISED;
 use roundel_base::time::Time;
 use roundel_service::http::caller::Keys;
-use roundel_service::method::Table;
 use roundel_service::{Backend, BoardHandle, Service, notify};
 use tokio::sync::{oneshot, watch};
 
@@ -266,7 +265,7 @@ impl Board {
             service: Service::new(
                 BoardHandle::new(self),
                 env,
-                Table::standard(),
+                roundel_node::method_table(),
                 roundel_node::front_ends(),
             ),
             program,

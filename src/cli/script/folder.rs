@@ -20,7 +20,7 @@ use crate::output::out::{Out, escaped, note};
 use crate::remove::ask;
 use crate::replace;
 use roundel_base::text::counted;
-use roundel_service::method::Table;
+
 use roundel_service::program::check_name_available;
 
 const PROGRAM: &str = "program.json";
@@ -178,7 +178,7 @@ async fn preview(
 /// Refuses new methods and aliases that would never run. A board accepts them, because a backup may
 /// have some.
 async fn check_names(client: &mut Client, program: &Map<String, Value>) -> Result<(), Failure> {
-    let table = Table::standard();
+    let table = roundel_node::method_table();
     let lists = ["methods", "aliases"].map(|list| program.get(list).and_then(Value::as_array));
     let entries = lists.into_iter().flatten().flatten();
     let names = entries.filter_map(|it| it["name"].as_str());

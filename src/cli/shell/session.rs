@@ -102,7 +102,7 @@ impl Session {
             client: None,
             current: None,
             boards: Boards::default(),
-            methods: Table::standard(),
+            methods: roundel_node::method_table(),
         }
     }
 
@@ -196,7 +196,7 @@ impl Session {
     async fn call(&mut self, mut call: Call, out: &mut Out) -> Result<(), Failure> {
         // A method that is not built in, and so is a script, takes a single value without the
         // enclosing array. So does `echo` when the board is named by index, as in Round.
-        let takes_bare = match self.methods.find(&call.method) {
+        let takes_bare = match self.methods.find_spelt(&call.method) {
             Some(method) => {
                 method.name == "echo" && call.object.as_deref().and_then(list_index).is_some()
             }
@@ -413,7 +413,7 @@ impl Session {
     }
 
     fn unknown_command(&self, name: &str) -> Failure {
-        if self.methods.find(name).is_some() {
+        if self.methods.find_spelt(name).is_some() {
             let next = format!("type {name}(), with any parameters between the parentheses");
             return Failure::usage(format!("'{name}' is a method and needs parentheses"), next);
         }
@@ -442,7 +442,7 @@ impl Session {
                     },
                 )
             }
-            Some(name) => match self.methods.find(name) {
+            Some(name) => match self.methods.find_spelt(name) {
                 Some(method) => describe_method(method) + "\n",
                 None if COMMANDS.contains(&name) => HELP.to_owned(),
                 None => return Err(self.unknown_command(name)),
@@ -516,20 +516,20 @@ fn is_address(text: &str) -> bool {
 
 /// Describes a method's parameters and result.
 fn describe_method(method: &Method) -> String {
-    let params: &[Param] = match method.takes {
+    let params: &[Param] = match method.takes() {
         Takes::Params(params) => params,
         Takes::Anything => &[],
     };
     let names: Vec<&str> = params.iter().map(|param| param.name).collect();
-    let names = match method.takes {
+    let names = match method.takes() {
         Takes::Anything => "anything".to_owned(),
         Takes::Params(_) => names.join(", "),
     };
     let mut text = format!("{}({names})\n  {}\n", method.name, method.doc);
     for param in params {
         let optional = if param.required { "" } else { " (optional)" };
-        text.push_str(&format!("  {}: {}{optional}\n", param.name, param.kind));
+        text.push_str(&format!("  {}: {}{optional}\n", param.name, param.doc));
     }
-    text.push_str(&format!("  returns {}", method.result));
+    text.push_str(&format!("  returns {}", method.result_summary()));
     text
 }

@@ -23,13 +23,13 @@
 
 mod decision;
 mod driver;
-mod entry;
+pub mod entry;
 mod exchange;
 pub mod machine;
-mod membership;
-mod page;
+pub mod membership;
+pub mod page;
 pub mod problem;
-mod report;
+pub mod report;
 mod seat;
 mod state;
 mod store;
@@ -46,26 +46,12 @@ use roundel_service::context::CallContext;
 use roundel_service::front::site::{Link, SiteLinks};
 use roundel_service::front::{FrontEnd, Resources};
 use roundel_service::health::Report;
-use roundel_service::method::{Args, CouncilMethod, Method, Outcome, Run};
-use roundel_service::program::to_json;
+use roundel_service::method::{Method, Outcome, Part};
 use roundel_service::{Failure, Service, race};
 
 impl FrontEnd for CouncilFrontEnd {
-    fn start_method<'a>(
-        &self,
-        service: &'a Service,
-        method: &Method,
-        args: &'a Args<'a>,
-        context: &'a CallContext,
-    ) -> Option<BoxFuture<'a, Outcome>> {
-        let Run::Council(op) = method.run else {
-            return None;
-        };
-        Some(Box::pin(async move {
-            CouncilDriver::of(service)
-                .run_method(op, args, context)
-                .await
-        }))
+    fn methods(&self) -> &'static [&'static [Method]] {
+        &[entry::METHODS, report::METHODS, membership::METHODS]
     }
 
     fn answer_board(&self, service: &Service, request: &[u8]) -> Option<Bytes> {
@@ -125,29 +111,14 @@ impl<'a> CouncilDriver<'a> {
     }
 }
 
-impl CouncilDriver<'_> {
-    /// Runs a method of `method/council`. Boxed, so that the futures of other calls stay small.
-    pub(crate) fn run_method<'a>(
-        &'a self,
-        op: CouncilMethod,
-        args: &'a Args<'a>,
-        context: &'a CallContext,
-    ) -> BoxFuture<'a, Outcome> {
-        Box::pin(async move {
-            match op {
-                CouncilMethod::GetEntry => self.get_entry(args, context).await,
-                CouncilMethod::ListEntries => self.list_entries(args, context).await,
-                CouncilMethod::WatchEntries => self.watch_entries(args, context).await,
-                CouncilMethod::GetProof => self.get_proof(args).await,
-                CouncilMethod::GetCouncil => self.get_council().await,
-                _ if context.dry.is_some() => Err(Failure::params(
-                    "a change of the council has no dry run; run it for real",
-                )),
-                CouncilMethod::PutEntry | CouncilMethod::RemoveEntry => {
-                    self.write_entry(args, op == CouncilMethod::PutEntry).await
-                }
-                _ => to_json(&self.change_membership(op, args, context).await?),
-            }
-        })
+impl<'a> Part<'a> for CouncilDriver<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        CouncilDriver::of(service)
     }
+}
+
+/// Refuses the dry run of a change.
+fn refuse_dry_run(context: &CallContext) -> Outcome<()> {
+    let reason = "a change of the council has no dry run; run it for real";
+    (context.dry.as_ref()).map_or(Ok(()), |_| Err(Failure::params(reason)))
 }

@@ -1,16 +1,17 @@
 //! Selects the entries for a read or a watch on the driving board, and renders them for a client.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use roundel_base::site::SiteName;
-use roundel_service::method::Outcome;
-use roundel_service::program::to_json;
+use roundel_service::method::result::{is_default, present};
 use roundel_wire::jsonrpc::Json;
 
 use super::state::Driving;
 use crate::machine::Ledger;
-use crate::wire::{Entry, Octets};
+use crate::wire::Entry;
 
 /// Bytes of the keys and values in one page.
 const PAGE_BYTES_MAX: usize = 128 * 1_024;
@@ -76,49 +77,51 @@ impl Driving {
     }
 }
 
-/// An entry or a removal in a result.
-#[derive(Default, Serialize)]
-struct Row<'a> {
-    key: &'a str,
+/// An entry, or the removal of one.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct EntryView {
+    pub key: String,
+    #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub value: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Box<RawValue>>,
+    pub value_base64: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub removed: bool,
+    /// The site that the key belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
-    value_base64: Option<&'a Octets>,
+    pub by: Option<String>,
+    pub version: u64,
+    /// For `get_entry`: the height of the council.
     #[serde(skip_serializing_if = "Option::is_none")]
-    removed: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    by: Option<&'a SiteName>,
-    version: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    height: Option<u64>,
+    pub height: Option<u64>,
 }
 
-impl<'a> Row<'a> {
+/// The result of `list_entries`, and with `since` and `whole` that of `watch_entries`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Listing {
+    pub items: Vec<EntryView>,
+    pub next: Option<String>,
+    pub height: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub whole: Option<bool>,
+}
+
+impl EntryView {
     /// Shows a value that is not valid JSON as bytes, whatever its site has claimed.
-    fn of(entry: &'a Entry) -> Self {
-        let value = Json::parse_bytes(&entry.value)
-            .ok()
-            .filter(|_| entry.is_json);
-        Row {
-            key: &entry.key,
+    fn of(entry: &Entry) -> Self {
+        let value = (Json::parse_bytes(&entry.value).ok()).filter(|_| entry.is_json);
+        EntryView {
+            key: entry.key.clone(),
             value: value.map(Json::to_raw),
-            value_base64: value.is_none().then_some(&entry.value),
-            by: Some(&entry.by),
+            value_base64: value.is_none().then(|| STANDARD.encode(&entry.value.0)),
+            by: Some(entry.by.to_string()),
             version: entry.version,
-            ..Row::default()
+            ..EntryView::default()
         }
     }
-}
-
-#[derive(Serialize)]
-struct Listing<'a> {
-    items: Vec<Row<'a>>,
-    next: Option<&'a str>,
-    height: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    since: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    whole: Option<bool>,
 }
 
 impl Page {
@@ -128,32 +131,32 @@ impl Page {
     }
 
     /// Returns the result of a get, if the page has the key.
-    pub(super) fn render_key(&self, key: &str) -> Option<Outcome> {
+    pub(super) fn render_key(&self, key: &str) -> Option<EntryView> {
         let entry = self.entries.iter().find(|it| it.key == key)?;
-        Some(to_json(&Row {
+        Some(EntryView {
             height: Some(self.height),
-            ..Row::of(entry)
-        }))
+            ..EntryView::of(entry)
+        })
     }
 
     /// Returns the result of a list, or with `since` that of a watch.
-    pub(super) fn render(&self, since: Option<u64>) -> Outcome {
-        let removed = self.removed.iter().map(|(key, version)| Row {
+    pub(super) fn render(self, since: Option<u64>) -> Listing {
+        let removed = self.removed.into_iter().map(|(key, version)| EntryView {
             key,
-            removed: Some(true),
-            version: *version,
-            ..Row::default()
+            removed: true,
+            version,
+            ..EntryView::default()
         });
-        let mut items: Vec<Row<'_>> = self.entries.iter().map(Row::of).chain(removed).collect();
+        let mut items = Vec::from_iter(self.entries.iter().map(EntryView::of).chain(removed));
         if !self.is_whole {
             items.sort_by_key(|it| it.version);
         }
-        to_json(&Listing {
-            next: items.last().map(|it| it.key).filter(|_| self.has_more),
+        Listing {
+            next: (items.last().filter(|_| self.has_more)).map(|it| it.key.clone()),
             items,
             height: self.height,
             since,
             whole: since.map(|_| self.is_whole),
-        })
+        }
     }
 }

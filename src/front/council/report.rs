@@ -1,14 +1,17 @@
 //! The result of `get_council`, and the council's problems for `status`.
 
-use serde_json::value::RawValue;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use roundel_base::health::Alert;
 use roundel_base::id::Id;
 use roundel_base::time::Time;
+use roundel_service::context::CallContext;
 use roundel_service::front::site::SiteLinks;
+use roundel_service::method::result::texts;
 use roundel_service::method::{Outcome, unexpected_reply};
-use roundel_service::program::to_json;
+use roundel_service::methods;
 
 use super::CouncilDriver;
 use super::exchange::{Answer, Query};
@@ -18,14 +21,79 @@ use super::state::Driving;
 use crate::machine::{Council, Ledger, Member, Motion, Problem, quorum};
 use crate::wire::Subject;
 
+methods! {
+    /// Describes the council. Without one, the result is {id: null}.
+    get_council: Read, Ring, Reads, Plain;
+}
+
+/// The result of `get_council`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct CouncilView {
+    /// Null if the ring is in no council. It is then the only member.
+    pub id: Option<String>,
+    #[serde(flatten)]
+    pub state: Option<CouncilState>,
+}
+
+/// A council as one of its sites sees it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct CouncilState {
+    pub applicants: Vec<String>,
+    /// The board that drives.
+    pub board: String,
+    pub height: Option<u64>,
+    pub motions: Vec<MotionView>,
+    /// This site's name, once it is a member.
+    pub name: Option<String>,
+    pub needed: Option<usize>,
+    pub problem: Option<String>,
+    pub sites: Vec<MemberView>,
+}
+
+/// A site of the council.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct MemberView {
+    pub boards: Option<usize>,
+    pub entries: usize,
+    pub heard_ago_s: Option<u64>,
+    /// Two messages that it has signed for one step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lied: Option<Value>,
+    pub linked: bool,
+    pub name: String,
+}
+
+/// An open motion.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct MotionView {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admit: Option<String>,
+    pub agreed: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub board_ids: Vec<String>,
+    pub by: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dismiss: Option<String>,
+    pub number: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<bool>,
+}
+
+async fn get_council(council: CouncilDriver<'_>, (): (), _: &CallContext) -> Outcome<CouncilView> {
+    council.council_state().await
+}
+
 impl CouncilDriver<'_> {
-    /// Implements `get_council`.
-    pub(super) async fn get_council(&self) -> Outcome {
+    pub(super) async fn council_state(&self) -> Outcome<CouncilView> {
         if self.council_id().is_none() {
-            return to_json(&json!({"id": null}));
+            return Ok(CouncilView::default());
         }
         match self.query(Query::Status).await? {
-            Answer::Status(text) => RawValue::from_string(text).map_err(|_| unexpected_reply()),
+            Answer::Status(text) => serde_json::from_str(&text).map_err(|_| unexpected_reply()),
             _ => Err(unexpected_reply()),
         }
     }
@@ -83,46 +151,50 @@ impl CouncilDriver<'_> {
                     .collect(),
             )
         });
-        let status = json!({
-            "id": id,
-            "name": machine.and_then(Council::name),
-            "board": self.service.env().name.as_str(),
-            "height": ledger.map(|it| it.height()),
-            "needed": ledger.map(|it| quorum(it.charter().seats.len())),
-            "sites": members,
-            "motions": motions,
-            "applicants": applicants.map(|it| &it.name).collect::<Vec<_>>(),
-            "problem": (!problems.is_empty()).then(|| problems.join(". ")),
-        });
-        Some(status.to_string())
+        let state = CouncilState {
+            applicants: texts(applicants.map(|it| &it.name)),
+            board: self.service.env().name.to_string(),
+            height: ledger.map(|it| it.height()),
+            motions,
+            name: machine.and_then(Council::name).map(ToString::to_string),
+            needed: ledger.map(|it| quorum(it.charter().seats.len())),
+            problem: (!problems.is_empty()).then(|| problems.join(". ")),
+            sites: members,
+        };
+        let (id, state) = (Some(id.to_string()), Some(state));
+        serde_json::to_string(&CouncilView { id, state }).ok()
     }
 }
 
-fn describe_member(ledger: &Ledger, member: &Member, now: Time) -> Value {
-    let mut row = json!({
-        "name": member.name,
-        "boards": ledger.charter().seat(&member.name).map(|seat| seat.keys.len()),
-        "linked": member.is_linked,
-        "heard_ago_s": member.heard.map(|at| now.since(at).as_secs()),
-        "entries": ledger.entries("").filter(|entry| entry.by == member.name).count(),
+fn describe_member(ledger: &Ledger, member: &Member, now: Time) -> MemberView {
+    let lied = member.evidence.as_ref().map(|evidence| {
+        let (height, round, _) = evidence.signed[0].0.step();
+        json!({"height": height, "round": round, "signed": evidence.signed})
     });
-    if let Some(evidence) = &member.evidence {
-        let (first, _) = &evidence.signed[0];
-        let (height, round, _) = first.step();
-        row["lied"] = json!({"height": height, "round": round, "signed": evidence.signed});
+    MemberView {
+        boards: (ledger.charter().seat(&member.name)).map(|seat| seat.keys.len()),
+        entries: ledger.entries("").filter(|it| it.by == member.name).count(),
+        heard_ago_s: member.heard.map(|at| now.since(at).as_secs()),
+        lied,
+        linked: member.is_linked,
+        name: member.name.to_string(),
     }
-    row
 }
 
-fn describe_motion(ledger: &Ledger, motion: &Motion) -> Value {
-    let mut row = json!({"number": motion.number, "by": motion.by, "agreed": motion.agreed});
+fn describe_motion(ledger: &Ledger, motion: &Motion) -> MotionView {
+    let mut row = MotionView {
+        agreed: texts(&motion.agreed),
+        by: motion.by.to_string(),
+        number: motion.number,
+        ..MotionView::default()
+    };
     match &motion.subject {
         Subject::Admit(seat) => {
-            row["admit"] = json!(seat.name);
-            row["replaces"] = json!(ledger.charter().seat(&seat.name).is_some());
-            row["board_ids"] = json!(board_ids(&seat.keys));
+            row.admit = Some(seat.name.to_string());
+            row.replaces = Some(ledger.charter().seat(&seat.name).is_some());
+            row.board_ids = texts(board_ids(&seat.keys));
         }
-        Subject::Dismiss(name) => row["dismiss"] = json!(name),
+        Subject::Dismiss(name) => row.dismiss = Some(name.to_string()),
     }
     row
 }

@@ -1,7 +1,5 @@
 //! The methods that define copies and restores. `copier` carries them out.
 
-use serde_json::{Value, json};
-
 use roundel_base::object::BucketName;
 use roundel_base::object::history::Settings;
 use roundel_base::program::Kind;
@@ -9,42 +7,44 @@ use roundel_base::rng::RngExt;
 use roundel_base::site::{COPIES_MAX, CopyProblem, CopyStatus, Share, SiteName};
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
-use roundel_service::method::Args;
-use roundel_service::program::flag;
+use roundel_service::method::Outcome;
 use roundel_wire::jsonrpc::Code;
 
 use super::Sites;
 use super::definition::ring::Form;
 use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
-use super::method::{is_everything, share};
+use super::method::{EVERYTHING, share};
 use crate::machine::collection::{Collection, bounds};
 use crate::machine::copy::{CopyState, set_normal};
+use crate::params::{RestoreCopy, SetCopy};
+use crate::result::CopyChange;
 use crate::wire::{Hello, Origin, When};
 
 /// The days for which old objects stay, unless the owner sets them.
 pub(super) const KEEP_DAYS_DEFAULT: u32 = 30;
-pub(super) const KEEP_DAYS_MAX: u32 = 3_650;
-/// The largest size limit: the largest integer that every JSON parser represents exactly.
-pub(super) const BYTES_MAX: u64 = (1 << 53) - 1;
 
 impl Sites<'_> {
     /// Implements `set_copy`.
-    pub(super) async fn set_copy(
+    pub(super) async fn keep(
         &self,
-        args: &Args<'_>,
+        params: &SetCopy,
         context: &CallContext,
-    ) -> Result<Value, Failure> {
-        if is_everything(args, "share") {
-            let site = self.site_named(args, "site")?;
-            return self.set_ring_copy(&site, None, args, context).await;
+    ) -> Outcome<CopyChange> {
+        if params.share == EVERYTHING {
+            let site = self.known_site(&params.site)?;
+            return self.set_ring_copy(&site, None, params, context).await;
         }
-        let (site, share) = self.site_and_share(args)?;
+        let share = share(&params.share, "share")?;
+        let site = self.known_site(&params.site)?;
         let known = self.definitions().copy(&site.name, &share, false).cloned();
         match known.as_ref().is_some_and(|copy| copy.is_part) {
-            true => self.set_ring_copy(&site, Some(&share), args, context).await,
-            false if flag(args, "stop")? => self.stop_copy(&site, &share, false, context).await,
+            true => {
+                self.set_ring_copy(&site, Some(&share), params, context)
+                    .await
+            }
+            false if params.stop => self.stop_copy(&site, &share, false, context).await,
             false => {
-                self.set_single_copy((site, share), known, args, context)
+                self.set_single_copy((site, share), known, params, context)
                     .await
             }
         }
@@ -54,14 +54,13 @@ impl Sites<'_> {
         &self,
         (site, share): (Site, Share),
         known: Option<SiteCopy>,
-        args: &Args<'_>,
+        params: &SetCopy,
         context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let max_bytes = args.number("max_bytes", 1, BYTES_MAX)?;
-        let keep_days = args.number("keep_days", 1, KEEP_DAYS_MAX)?;
-        let (is_now, normal) = (flag(args, "now")?, args.switch("normal")?);
-        let accepts = flag(args, "accept_removals")? || normal == Some(true);
-        let bucket = args.bucket("bucket")?;
+    ) -> Outcome<CopyChange> {
+        let (max_bytes, keep_days) = (params.max_bytes, params.keep_days);
+        let (is_now, normal) = (params.now, params.normal);
+        let accepts = params.accept_removals || normal == Some(true);
+        let bucket = params.bucket.clone();
         self.refresh().await;
         let is_new = known.is_none();
         let mut copy = match known {
@@ -104,7 +103,7 @@ impl Sites<'_> {
             claimed.map_err(|name| Failure::params(in_use(name)))?;
         }
         if context.dry.is_none() {
-            self.set_copy_history(&copy, flag(args, "history")?, keep_days.is_some())
+            self.set_copy_history(&copy, params.history, keep_days.is_some())
                 .await?;
             if let Some((bucket, is_normal)) = copy.bucket().zip(normal) {
                 set_normal(&self.service.objects(), bucket, is_normal).await?;
@@ -138,12 +137,6 @@ impl Sites<'_> {
             objects.set_history(Some(bucket), settings).await?;
         }
         Ok(())
-    }
-
-    fn site_and_share(&self, args: &Args<'_>) -> Result<(Site, Share), Failure> {
-        let reason = "parameter 'share' is null; name a bucket, or keys:PREFIX";
-        let share = share(args, "share")?.ok_or_else(|| Failure::params(reason))?;
-        Ok((self.site_named(args, "site")?, share))
     }
 
     pub(super) fn is_held(&self, copy: &SiteCopy) -> bool {
@@ -279,7 +272,7 @@ impl Sites<'_> {
         share: &Share,
         is_restore: bool,
         context: &CallContext,
-    ) -> Result<Value, Failure> {
+    ) -> Outcome<CopyChange> {
         let sites = self.definitions();
         let kind = if is_restore { "restore" } else { "copy" };
         let reason = format!("there is no such {kind}; see `roundel site list`");
@@ -311,30 +304,31 @@ impl Sites<'_> {
     }
 
     /// Implements `restore_copy`. A restore that is running already goes on.
-    pub(super) async fn restore_copy(
+    pub(super) async fn restore(
         &self,
-        args: &Args<'_>,
+        params: &RestoreCopy,
         context: &CallContext,
-    ) -> Result<Value, Failure> {
-        if is_everything(args, "share") {
+    ) -> Outcome<CopyChange> {
+        if params.share == EVERYTHING {
             return self
-                .restore_ring((&self.site_named(args, "site")?, false), args, context)
+                .restore_ring((&self.known_site(&params.site)?, false), params, context)
                 .await;
         }
-        let ((site, share), is_old) = (self.site_and_share(args)?, flag(args, "old")?);
-        if self.wants_scripts_too(&site, &share, args).await? {
-            return self.restore_ring((&site, true), args, context).await;
-        } else if flag(args, "stop")? {
+        let share = share(&params.share, "share")?;
+        let (site, is_old) = (self.known_site(&params.site)?, params.old == Some(true));
+        if self.wants_scripts_too(&site, &share, params).await? {
+            return self.restore_ring((&site, true), params, context).await;
+        } else if params.stop {
             return self.stop_copy(&site, &share, true, context).await;
         }
-        let target = match (args.bucket("to")?, &share) {
+        let target = match (params.to.clone(), &share) {
             (Some(bucket), _) => Some(Share::Bucket(bucket)),
             (None, Share::Bucket(bucket)) if is_old => old_bucket(bucket).map(Share::Bucket),
             (None, _) => (!is_old).then(|| share.clone()),
         };
         let reason = "these files need a bucket; name an empty one with --to";
         let target = target.ok_or_else(|| Failure::params(reason))?;
-        let origin = self.origin_of_restore(&share, args).await?;
+        let origin = self.origin_of_restore(&share, params).await?;
         match self
             .definitions()
             .copy(&site.name, &share, true)
@@ -386,16 +380,16 @@ impl Sites<'_> {
         &self,
         site: &Site,
         share: &Share,
-        args: &Args<'_>,
+        params: &RestoreCopy,
     ) -> Result<bool, Failure> {
         let is_narrow =
-            args.bucket("to")?.is_some() || flag(args, "old")? || !args.prefix()?.is_empty();
+            params.to.is_some() || params.old == Some(true) || !params.prefix().is_empty();
         if *share != Share::Keys(String::new()) || is_narrow {
             return Ok(false);
         }
         let sites = self.definitions();
         let single = sites.copy(&site.name, share, true).filter(|it| !it.is_part);
-        if flag(args, "stop")? {
+        if params.stop {
             return Ok(single.is_none()
                 && sites
                     .ring_restores
@@ -408,10 +402,17 @@ impl Sites<'_> {
     }
 
     /// Returns the objects that the parameters `old`, `prefix` and `as_of` select.
-    async fn origin_of_restore(&self, share: &Share, args: &Args<'_>) -> Result<Origin, Failure> {
-        let (share, prefix) = (share.clone(), args.prefix()?);
-        let time_ms = self.service.histories().time(args, "as_of").await?;
-        let reason = match (flag(args, "old")?, prefix.is_empty() && time_ms.is_none()) {
+    async fn origin_of_restore(
+        &self,
+        share: &Share,
+        params: &RestoreCopy,
+    ) -> Result<Origin, Failure> {
+        let (share, prefix) = (share.clone(), params.prefix());
+        let time_ms = self.service.histories().time(params.as_of.clone()).await?;
+        let reason = match (
+            params.old == Some(true),
+            prefix.is_empty() && time_ms.is_none(),
+        ) {
             (true, true) => return Ok(Origin::Old(share)),
             (false, true) => return Ok(Origin::Copy(share)),
             (true, false) => {
@@ -428,7 +429,7 @@ impl Sites<'_> {
                     share,
                     prefix: prefix.to_string(),
                     when: match time_ms {
-                        Some(time_ms) if flag(args, "partial")? => When::Partial(time_ms),
+                        Some(time_ms) if params.partial => When::Partial(time_ms),
                         Some(time_ms) => When::Complete(time_ms),
                         None => When::Latest,
                     },
@@ -481,9 +482,13 @@ pub(super) fn expected_files(status: &CopyStatus) -> u64 {
     }
 }
 
-fn describe(copy: &SiteCopy) -> Value {
-    json!({"site": copy.site, "share": copy.origin.share(),
-        "bucket": copy.bucket().map(BucketName::as_str)})
+fn describe(copy: &SiteCopy) -> CopyChange {
+    CopyChange {
+        accepted: None,
+        bucket: copy.bucket().map(ToString::to_string),
+        share: copy.origin.share().to_string(),
+        site: copy.site.to_string(),
+    }
 }
 
 fn not_offered(problem: &str, offered: &[Share]) -> Failure {

@@ -1,6 +1,7 @@
-//! Runs the methods of `method/site`, and implements those that list, change and remove sites.
+//! The methods for sites, and the work of those that list, change and remove one.
 
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use roundel_base::access::Scope;
 use roundel_base::object::BucketName;
@@ -11,102 +12,170 @@ use roundel_base::site::{
     SiteName, TEXT_BYTES_MAX,
 };
 use roundel_offsite::Cipher;
-use roundel_script::BoxFuture;
-use roundel_service::Failure;
 use roundel_service::context::CallContext;
-use roundel_service::front::site::required_site_name;
-use roundel_service::method::{Args, Outcome, SiteMethod};
-use roundel_service::program::{flag, slot, to_json};
+use roundel_service::method::result::{self, Named};
+use roundel_service::method::{Outcome, Raw, check_range};
+use roundel_service::program::slot;
+use roundel_service::{Failure, methods};
 use roundel_wire::jsonrpc::Code;
 
 use super::Sites;
 use super::definition::{Route, Site};
+use super::view::BoardReport;
 use crate::machine::encrypted;
+use crate::params::{
+    AddSite, GetSites, InviteSite, OfName, OfSite, RestoreCopy, SetCopy, SetSite, UnlockCopy,
+};
+use crate::result::{CopyChange, CopyKey, Invited, Paired, SiteList, Unlocked};
 use crate::wire::{Address, BUCKETS_MAX};
 
 /// Stands for the whole ring where a method takes a share.
 pub(super) const EVERYTHING: &str = "*";
 
+methods! {
+    /// Lists the sites, their links and their copies. The details need the scope write.
+    get_sites: Read, Ring, Reads, Plain;
+    /// Creates an invitation for one use. Only over TLS or on the board itself.
+    invite_site: Admin, Ring, ChangesUnlessDry, Secret;
+    /// Pairs with the ring that made an invitation. Only over TLS or on the board itself.
+    add_site: Admin, Ring, ChangesUnlessDry, Secret;
+    /// Changes a site's rights and settings.
+    set_site: Admin, Ring, ChangesUnlessDry, Plain;
+    /// Ends a pairing. Copies of the site's data stay as ordinary buckets.
+    remove_site: Admin, Ring, ChangesUnlessDry, Plain;
+    /// Keeps a copy of a site's ring or share, or changes one.
+    set_copy: Admin, Ring, ChangesUnlessDry, Plain;
+    /// Begins to fetch the copy that a site keeps of this ring or its share.
+    restore_copy: Admin, Ring, ChangesUnlessDry, Plain;
+    /// Returns the key that opens a site's copy of this ring. Only over TLS or on the board itself.
+    get_copy_key: Admin, Ring, ChangesUnlessDry, Secret;
+    /// Lets a new ring restore and continue an encrypted copy. Only over TLS or on the board
+    /// itself.
+    unlock_copy: Admin, Ring, ChangesUnlessDry, Secret;
+}
+
+/// The result of `get_sites`.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+enum Listed {
+    Sites(SiteList),
+    #[schemars(skip)]
+    Local(BoardReport),
+}
+
+async fn get_sites(sites: Sites<'_>, params: GetSites, context: &CallContext) -> Outcome<Listed> {
+    let scope = sites.service.granted_scope(context.caller);
+    if params.local {
+        sites.service.authorize(context.caller, Scope::Write)?;
+        return Ok(Listed::Local(sites.board_report(scope >= Scope::Admin)));
+    }
+    // Private buckets, and so the names of shares, need the scope write.
+    let list = sites.list(scope < Scope::Write);
+    Ok(Listed::Sites(sites.service.without_permit(list).await))
+}
+
+async fn invite_site(
+    sites: Sites<'_>,
+    params: InviteSite,
+    context: &CallContext,
+) -> Outcome<Invited> {
+    sites.edit(sites.invite(&params, context)).await
+}
+
+async fn add_site(sites: Sites<'_>, params: AddSite, context: &CallContext) -> Outcome<Paired> {
+    sites.edit(sites.add(&params, context)).await
+}
+
+async fn set_site(sites: Sites<'_>, params: SetSite, context: &CallContext) -> Outcome<Named> {
+    sites.edit(sites.change(&params, context)).await
+}
+
+async fn remove_site(sites: Sites<'_>, params: OfName, context: &CallContext) -> Outcome<Named> {
+    sites.edit(sites.remove(&params.name, context)).await
+}
+
+async fn set_copy(sites: Sites<'_>, params: SetCopy, context: &CallContext) -> Outcome<CopyChange> {
+    sites.edit(sites.keep(&params, context)).await
+}
+
+async fn restore_copy(
+    sites: Sites<'_>,
+    params: RestoreCopy,
+    context: &CallContext,
+) -> Outcome<CopyChange> {
+    sites.edit(sites.restore(&params, context)).await
+}
+
+/// Counts as a change, so that it is audited.
+async fn get_copy_key(sites: Sites<'_>, params: OfSite, _: &CallContext) -> Outcome<CopyKey> {
+    let site = sites.known_site(&params.site)?;
+    Ok(CopyKey {
+        key: sites.known_offer(&site)?.key.to_string(),
+        site: site.name.to_string(),
+    })
+}
+
+async fn unlock_copy(
+    sites: Sites<'_>,
+    params: UnlockCopy,
+    context: &CallContext,
+) -> Outcome<Unlocked> {
+    sites.edit(sites.unlock(&params, context)).await
+}
+
 impl Sites<'_> {
-    /// Runs a method of `method/site`. Boxed, so that the futures of other calls stay small.
-    pub(crate) fn run_method<'a>(
-        &'a self,
-        op: SiteMethod,
-        args: &'a Args<'a>,
-        context: &'a CallContext,
-    ) -> BoxFuture<'a, Outcome> {
-        Box::pin(self.service.without_permit(async move {
-            let _editing = match op {
-                SiteMethod::GetSites | SiteMethod::GetCopyKey => None,
-                _ => Some(self.state.editing.lock().await),
-            };
-            let result = match op {
-                SiteMethod::GetSites => return self.get_sites(args, context).await,
-                SiteMethod::InviteSite => self.invite_site(args, context).await,
-                SiteMethod::AddSite => self.add_site(args, context).await,
-                SiteMethod::SetSite => self.set_site(args, context).await,
-                SiteMethod::RemoveSite => self.remove_site(args, context).await,
-                SiteMethod::SetCopy => self.set_copy(args, context).await,
-                SiteMethod::RestoreCopy => self.restore_copy(args, context).await,
-                SiteMethod::GetCopyKey => self.get_copy_key(args),
-                SiteMethod::UnlockCopy => self.unlock_copy(args, context).await,
-            };
-            to_json(&result?)
-        }))
+    /// Runs a change once no other one is running. Meanwhile the call holds no permit.
+    async fn edit<T>(&self, change: impl Future<Output = T>) -> T {
+        let exclusive = async {
+            let _editing = self.state.editing.lock().await;
+            change.await
+        };
+        self.service.without_permit(exclusive).await
     }
 
-    async fn get_sites(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
-        if flag(args, "local")? {
-            self.service.authorize(context.caller, Scope::Write)?;
-            let is_admin = self.service.granted_scope(context.caller) >= Scope::Admin;
-            return to_json(&self.board_report(is_admin));
-        }
-        // Private buckets, and so the names of shares, need the scope write.
-        let is_restricted = self.service.granted_scope(context.caller) < Scope::Write;
+    async fn list(&self, is_restricted: bool) -> SiteList {
         if !is_restricted {
             self.refresh().await;
         }
-        let mut result = self.describe_sites(is_restricted);
+        let mut list = self.describe_sites(is_restricted);
         if !is_restricted && self.has_sites() {
-            result["only_at_home"] = self.only_at_home().await.into();
-            result["files_only_at_home"] = json!(self.files_only_at_home());
-            let sites = self.definitions();
-            result["kept_buckets"] = sites.copied.keys().map(BucketName::as_str).collect();
+            list.only_at_home = Some(self.only_at_home().await);
+            list.files_only_at_home = Some(self.files_only_at_home());
+            list.kept_buckets = Some(result::texts(self.definitions().copied.keys()));
         }
-        to_json(&result)
+        list
     }
 
-    async fn set_site(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
-        let mut site = self.site_named(args, "name")?;
-        if let Some(allow) = args.text_of("allow")? {
+    async fn change(&self, params: &SetSite, context: &CallContext) -> Outcome<Named> {
+        let mut site = self.known_site(&params.name)?;
+        if let Some(allow) = &params.allow {
             let reason = "parameter 'allow' must be \"none\", \"read\", \"write\" or \"admin\"";
-            site.allow = match &*allow {
+            site.allow = match allow.as_str() {
                 "none" => None,
                 word => Some(Scope::from_word(word).ok_or_else(|| Failure::params(reason))?),
             };
         }
-        let offer = self.set_sharing(&mut site, args).await?;
-        if flag(args, "copy_now")? {
+        let offer = self.set_sharing(&mut site, params).await?;
+        if params.copy_now {
             site.requested = self.service.rng().random();
         }
-        self.set_shares(&mut site, args).await?;
-        if args
-            .number("rate_kib", 0_u32, 0)
-            .is_ok_and(|rate| rate.is_some())
-        {
-            (site.rate_kib, site.has_rate) = (RATE_KIB_DEFAULT, false);
-        } else if let Some(rate_kib) = args.number("rate_kib", RATE_KIB_MIN, RATE_KIB_MAX)? {
-            (site.rate_kib, site.has_rate) = (rate_kib, true);
+        self.set_shares(&mut site, params).await?;
+        let rate = params.rate_kib.given();
+        match rate.map(|it| it.as_u64().unwrap_or(u64::MAX)) {
+            Some(0) => (site.rate_kib, site.has_rate) = (RATE_KIB_DEFAULT, false),
+            Some(rate_kib) => {
+                check_range("rate_kib", rate, RATE_KIB_MIN.into()..=RATE_KIB_MAX.into())?;
+                (site.rate_kib, site.has_rate) = (rate_kib as u32, true);
+            }
+            None => {}
         }
-        if args.raw("serve").is_some_and(|value| !value.is_null()) {
-            site.serve = flag(args, "serve")?;
-        }
-        site.carry = texts(args, "carry", SHARES_MAX)?.unwrap_or(site.carry);
+        site.serve = params.serve.unwrap_or(site.serve);
+        site.carry = texts(&params.carry, "carry", SHARES_MAX)?.unwrap_or(site.carry);
         let port = site
             .addresses()
             .first()
             .map_or(self.site_port(), |address| address.port);
-        match (addresses(args, port)?, &mut site.route) {
+        match (addresses(&params.reach, port)?, &mut site.route) {
             (Some(new), Route::Dialled { addresses, .. }) => *addresses = new,
             (Some(_), Route::Invited { .. }) => {
                 return Err(Failure::params(
@@ -115,7 +184,7 @@ impl Sites<'_> {
             }
             (None, _) => {}
         }
-        site.set_map_port(args)?;
+        site.set_map_port(params.map_port)?;
         check_settings(&site)?;
         // A site that is shared without an offer would count as shared by 0.2.0.
         let offer = offer.map(|it| self.offer_change(it, context)).transpose()?;
@@ -124,17 +193,19 @@ impl Sites<'_> {
             .into_iter()
             .chain([self.site_change(&site, context)?]);
         self.service.define(changes.collect(), context).await?;
-        Ok(json!({"name": site.name}))
+        Ok(Named {
+            name: site.name.to_string(),
+        })
     }
 
     /// Adds or withdraws a single share. In a ring that is shared as a whole, that puts it back or
     /// leaves it out.
-    async fn set_shares(&self, site: &mut Site, args: &Args<'_>) -> Result<(), Failure> {
-        let single = |parameter| match is_everything(args, parameter) {
-            true => Ok(None),
-            false => share(args, parameter),
+    async fn set_shares(&self, site: &mut Site, params: &SetSite) -> Result<(), Failure> {
+        let single = |text: &Option<String>, parameter| {
+            let text = text.as_deref().filter(|it| *it != EVERYTHING);
+            text.map(|it| share(it, parameter)).transpose()
         };
-        if let Some(share) = single("unshare")? {
+        if let Some(share) = single(&params.unshare, "unshare")? {
             let was_shared = self.definitions().is_shared(site, &share);
             let was_named = site.shares.contains(&share);
             if !was_shared {
@@ -151,7 +222,7 @@ impl Sites<'_> {
                 }
             }
         }
-        if let Some(share) = single("share")? {
+        if let Some(share) = single(&params.share, "share")? {
             // A bucket that is gone can be put back, so that the files from it travel.
             let is_known = site.shares.contains(&share)
                 || (site.sharing.iter()).any(|it| it.left_out.contains(&share));
@@ -170,8 +241,8 @@ impl Sites<'_> {
         Ok(())
     }
 
-    async fn remove_site(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
-        let (site, sites) = (self.site_named(args, "name")?, self.definitions());
+    async fn remove(&self, name: &SiteName, context: &CallContext) -> Outcome<Named> {
+        let (site, sites) = (self.known_site(name)?, self.definitions());
         let slots = [Kind::Site, Kind::SiteBoards].map(|kind| slot(kind, site.name.as_str()));
         let copies = sites.copies_of(&site.name).filter(|copy| !copy.is_part);
         let copies = copies
@@ -201,12 +272,9 @@ impl Sites<'_> {
         for copy in sites.copies_of(&site.name) {
             self.release_copy(copy, context).await;
         }
-        Ok(json!({"name": site.name}))
-    }
-
-    /// Returns the site that a parameter names.
-    pub(crate) fn site_named(&self, args: &Args<'_>, parameter: &str) -> Result<Site, Failure> {
-        self.known_site(&required_site_name(args, parameter)?)
+        Ok(Named {
+            name: site.name.to_string(),
+        })
     }
 
     /// Returns a site's settings, or an error that lists the known names.
@@ -261,29 +329,16 @@ fn check_settings(site: &Site) -> Result<(), Failure> {
     }
 }
 
-/// Returns whether a parameter names the whole ring.
-pub(super) fn is_everything(args: &Args<'_>, parameter: &str) -> bool {
-    (args.text_of(parameter).ok().flatten()).is_some_and(|text| text == EVERYTHING)
-}
-
-pub(super) fn share(args: &Args<'_>, parameter: &str) -> Result<Option<Share>, Failure> {
-    let share = args.text_of(parameter)?.map(|text| {
-        let share = Share::parse(&text)?;
-        (!share.is_reserved())
-            .then_some(share)
-            .ok_or(NameError::Share)
-    });
-    share
-        .transpose()
-        .map_err(|error| Failure::params(format!("parameter '{parameter}': {error}")))
+pub(super) fn share(text: &str, parameter: &str) -> Outcome<Share> {
+    let allowed = |it: Share| (!it.is_reserved()).then_some(it).ok_or(NameError::Share);
+    let share = Share::parse(text).and_then(allowed);
+    share.map_err(|error| Failure::params(format!("parameter '{parameter}': {error}")))
 }
 
 /// Parses the parameter `reach`.
-pub(super) fn addresses(
-    args: &Args<'_>,
-    default_port: u16,
-) -> Result<Option<Vec<Address>>, Failure> {
-    let Some(texts) = texts(args, "reach", ADDRESSES_MAX)?.filter(|texts| !texts.is_empty()) else {
+pub(super) fn addresses(reach: &Raw, default_port: u16) -> Result<Option<Vec<Address>>, Failure> {
+    let Some(texts) = texts(reach, "reach", ADDRESSES_MAX)?.filter(|texts| !texts.is_empty())
+    else {
         return Ok(None);
     };
     let addresses = texts
@@ -295,11 +350,11 @@ pub(super) fn addresses(
 
 /// Parses a parameter that is a text or a list of texts.
 pub(super) fn texts(
-    args: &Args<'_>,
+    argument: &Raw,
     parameter: &str,
     count_max: usize,
 ) -> Result<Option<Vec<String>>, Failure> {
-    let Some(value) = args.raw(parameter).filter(|value| !value.is_null()) else {
+    let Some(value) = argument.given() else {
         return Ok(None);
     };
     let elements = if value.is_string() {

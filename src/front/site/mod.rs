@@ -10,7 +10,8 @@
 //! | [`wire`] | the wire format |
 //! | [`machine`] | the state machines, which have no I/O |
 //! | `definition` | sites and copies as the program stores them |
-//! | `method`, `pairing`, `copy` | the JSON-RPC methods; `pairing` also answers greetings |
+//! | [`method`], `params`, [`result`] | the JSON-RPC methods and their types |
+//! | `pairing`, `copy` | the work of those methods; `pairing` also answers greetings |
 //! | `link` | a link as its tasks share it |
 //! | `session` | opens and closes links, keeps their hellos current, and passes shouts on |
 //! | `request` | calls at a site, and the requests of a site |
@@ -31,15 +32,17 @@ mod definition;
 mod interface;
 mod link;
 pub mod machine;
-mod method;
+pub mod method;
 mod migrate;
 pub mod net;
 mod pairing;
+mod params;
 pub mod problem;
 mod progress;
 mod rate;
 mod report;
 mod request;
+pub mod result;
 mod ring;
 mod session;
 mod state;
@@ -48,11 +51,10 @@ pub mod wire;
 
 use roundel_script::BoxFuture;
 use roundel_service::Service;
-use roundel_service::context::CallContext;
 use roundel_service::front::site::SiteLinks;
 use roundel_service::front::{FrontEnd, Resources};
 use roundel_service::health::Report;
-use roundel_service::method::{Args, Method, Outcome, Run};
+use roundel_service::method::{Method, Part};
 
 pub use definition::Site;
 pub use link::SiteLink;
@@ -60,19 +62,8 @@ pub use migrate::Protocol;
 pub use state::{Destination, Dialer, SiteFrontEnd};
 
 impl FrontEnd for SiteFrontEnd {
-    fn start_method<'a>(
-        &self,
-        service: &'a Service,
-        method: &Method,
-        args: &'a Args<'a>,
-        context: &'a CallContext,
-    ) -> Option<BoxFuture<'a, Outcome>> {
-        let Run::Site(op) = method.run else {
-            return None;
-        };
-        Some(Box::pin(async move {
-            Sites::of(service).run_method(op, args, context).await
-        }))
+    fn methods(&self) -> &'static [&'static [Method]] {
+        &[method::METHODS]
     }
 
     fn add_problems(&self, service: &Service, report: &mut Report) {
@@ -103,5 +94,11 @@ impl<'a> Sites<'a> {
     pub fn of(service: &'a Service) -> Self {
         let state = service.front_ends().get();
         Sites { service, state }
+    }
+}
+
+impl<'a> Part<'a> for Sites<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        Sites::of(service)
     }
 }

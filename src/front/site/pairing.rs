@@ -5,23 +5,22 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
 use roundel_base::access::{Caller, Scope};
 use roundel_base::id::Id;
 use roundel_base::program::{Definition, Kind, Slot};
 use roundel_base::site::{ADDRESSES_MAX, SITES_MAX, SiteName};
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
-use roundel_service::front::site::site_name;
-use roundel_service::method::Args;
-use roundel_service::program::{flag, slot};
+use roundel_service::method::Outcome;
+use roundel_service::program::slot;
 use roundel_wire::jsonrpc::Code;
 
 use super::Sites;
 use super::definition::{Route, Site, SiteBoards};
 use super::method::addresses;
 use super::state::Destination;
+use crate::params::{AddSite, InviteSite};
+use crate::result::{Invited, Paired};
 use crate::wire::{Address, Greeting, Invitation, Verdict};
 
 /// The lifetime of an invitation: a week.
@@ -40,17 +39,15 @@ const NAME_DEFAULT: &str = "home";
 
 impl Sites<'_> {
     /// Implements `invite_site`.
-    pub(super) async fn invite_site(
+    pub(super) async fn invite(
         &self,
-        args: &Args<'_>,
+        params: &InviteSite,
         context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let name = site_name(args, "name")?;
-        let name =
-            name.ok_or_else(|| Failure::params("parameter 'name' is null; name the site"))?;
-        let own_name = site_name(args, "as")?.unwrap_or_else(|| self.suggested_name());
-        let (mut changes, through) = (Vec::new(), site_name(args, "through")?);
-        let (addresses, ticket) = match (addresses(args, self.site_port())?, &through) {
+    ) -> Outcome<Invited> {
+        let name = params.name.clone();
+        let own_name = params.r#as.clone().unwrap_or_else(|| self.suggested_name());
+        let (mut changes, through) = (Vec::new(), params.through.clone());
+        let (addresses, ticket) = match (addresses(&params.reach, self.site_port())?, &through) {
             (Some(addresses), None) => (addresses, None),
             (None, Some(server)) if *server != name => {
                 let mut server = self.server(server).await?;
@@ -86,7 +83,7 @@ impl Sites<'_> {
             secret: *random.first_chunk().expect("it has 32 bytes"),
             name: own_name,
             boards: self.own_ring().await?.1,
-            addresses: self.with_lan_address(&addresses, args).await?,
+            addresses: self.with_lan_address(&addresses, params).await?,
             ticket,
         };
         let route = Route::Invited {
@@ -96,16 +93,17 @@ impl Sites<'_> {
         };
         let old = self.definitions().sites.get(&name).cloned();
         let mut site = Site::paired(name, Id::of(&invitation.secret), route, old.as_ref());
-        site.set_map_port(args)?;
+        site.set_map_port(params.map_port)?;
         changes.push(self.site_change(&site, context)?);
         self.service.define(changes, context).await?;
         if ticket.is_some() {
             self.service.sleep(TICKET_DELAY).await;
         }
-        Ok(
-            json!({"name": site.name, "invitation": invitation.to_text(),
-            "expires_s": INVITATION_TIME_MAX.as_secs()}),
-        )
+        Ok(Invited {
+            expires_s: INVITATION_TIME_MAX.as_secs(),
+            invitation: invitation.to_text(),
+            name: site.name.to_string(),
+        })
     }
 
     /// Returns the addresses for an invitation. A ring that is still on this LAN tries this board
@@ -113,11 +111,11 @@ impl Sites<'_> {
     async fn with_lan_address(
         &self,
         outside: &[Address],
-        args: &Args<'_>,
+        params: &InviteSite,
     ) -> Result<Vec<Address>, Failure> {
-        if !flag(args, "nearby")? {
+        if !params.nearby {
             return Ok(outside.to_vec());
-        } else if site_name(args, "through")?.is_some() || outside.len() == ADDRESSES_MAX {
+        } else if params.through.is_some() || outside.len() == ADDRESSES_MAX {
             return Err(Failure::params(format!(
                 "'nearby' goes with 'reach', and counts as one of its {ADDRESSES_MAX} addresses; \
                  leave it out"
@@ -173,14 +171,10 @@ impl Sites<'_> {
     }
 
     /// Implements `add_site`.
-    pub(super) async fn add_site(
-        &self,
-        args: &Args<'_>,
-        context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let invitation = Invitation::parse(&args.text_required("invitation")?);
+    pub(super) async fn add(&self, params: &AddSite, context: &CallContext) -> Outcome<Paired> {
+        let invitation = Invitation::parse(&params.invitation);
         let invitation = invitation.map_err(|error| Failure::params(error.to_string()))?;
-        let (pairing, given) = (Id::of(&invitation.secret), site_name(args, "name")?);
+        let (pairing, given) = (Id::of(&invitation.secret), params.name.clone());
         let (name, sites) = (given.clone().unwrap_or(invitation.name), self.definitions());
         let (old, (_, own_boards)) = (sites.sites.get(&name), self.own_ring().await?);
         if invitation.boards.iter().any(|id| own_boards.contains(id)) {
@@ -217,7 +211,10 @@ impl Sites<'_> {
         self.service
             .define(vec![self.site_change(&site, context)?, boards], context)
             .await?;
-        Ok(json!({"name": site.name, "boards": count}))
+        Ok(Paired {
+            boards: count,
+            name: site.name.to_string(),
+        })
     }
 
     async fn join_site(&self, to: &Destination, greeting: Greeting) -> Result<(), Failure> {

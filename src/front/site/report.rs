@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
 use roundel_base::access::Scope;
-use roundel_base::health::Alert;
-use roundel_base::health::{Access, Table};
+use roundel_base::health::{Access, Alert, Table};
 use roundel_base::site::{
     CARRIER_NAT, CopyProblem, CopyStatus, NO_PUBLIC_ADDRESS, SITES_MAX, Share,
 };
@@ -14,6 +11,7 @@ use roundel_base::text::counted;
 use roundel_base::time::Now;
 use roundel_offsite::KeyFile;
 use roundel_service::health::Report;
+use roundel_service::method::result::texts;
 
 use super::Sites;
 use super::definition::{Definitions, Route, Site, SiteCopy};
@@ -22,6 +20,7 @@ use super::problem::{
     CopyName, SiteProblem, missing_files, own_problem, remote_problem, remote_ring_problem,
 };
 use super::state::{Pairing, Tables};
+use crate::result::{CopyRow, SiteDetails, SiteList, SiteRow};
 
 /// A site without a link for this long is a problem.
 const UNLINKED_TIME_MAX: Duration = Duration::from_secs(30);
@@ -64,13 +63,25 @@ impl Sites<'_> {
     }
 
     /// Returns the result of `get_sites`.
-    pub(super) fn describe_sites(&self, is_restricted: bool) -> Value {
+    pub(super) fn describe_sites(&self, is_restricted: bool) -> SiteList {
         let me = self.service.env().name.as_str();
-        let sites = self.with_site_views(|view| match is_restricted {
-            true => view.summary(),
-            false => view.details(me),
+        let sites = self.with_site_views(|view| {
+            let is_linked = view.pairing.is_linked();
+            let seen_ago = (view.pairing.seen).map(|at| view.now.time.since(at).as_secs());
+            SiteRow {
+                details: (!is_restricted).then(|| view.details(me)),
+                last_seen_ago_s: if is_linked { Some(0) } else { seen_ago },
+                linked: is_linked,
+                name: view.site.name.to_string(),
+                paired: view.site.is_paired(),
+            }
         });
-        json!({"port": self.site_port(), "restricted": is_restricted, "sites": sites})
+        SiteList {
+            port: self.site_port(),
+            restricted: is_restricted,
+            sites,
+            ..SiteList::default()
+        }
     }
 
     pub(crate) fn unlinked(&self) -> impl Iterator<Item = String> {
@@ -107,14 +118,7 @@ impl Sites<'_> {
 }
 
 impl SiteView<'_> {
-    fn summary(&self) -> Value {
-        let (pairing, is_linked) = (self.pairing, self.pairing.is_linked());
-        let seen_ago = pairing.seen.map(|at| self.now.time.since(at).as_secs());
-        json!({"name": self.site.name, "paired": self.site.is_paired(), "linked": is_linked,
-            "last_seen_ago_s": if is_linked { Some(0) } else { seen_ago }})
-    }
-
-    fn details(&self, me: &str) -> Value {
+    fn details(&self, me: &str) -> SiteDetails {
         let (site, pairing) = (self.site, self.pairing);
         let holder = pairing.holder.as_ref().map(|(_, name)| name.as_str());
         let (is_invited, through) = match &site.route {
@@ -137,37 +141,36 @@ impl SiteView<'_> {
                 .problem
                 .as_ref()
                 .map(|it| describe(it, &site.name, true));
-            let mut row = self.status_row(share, status, problem, false);
-            extend(&mut row, json!({"part": self.is_kept_whole()}));
-            row
+            CopyRow {
+                part: Some(self.is_kept_whole()),
+                ..self.status_row(share, status, problem, false)
+            }
         });
         let offered = pairing.hello.iter().flat_map(|hello| &hello.shares);
-        let mut row = json!({
-            "board": pairing.open_link().map(|_| me).or(holder),
-            "boards": site.boards.len(),
-            "invited": is_invited,
-            "reach": site.addresses(),
-            "through": through,
-            "allow": site.allow.map_or("none", Scope::as_str),
-            "rate_kib": site.rate_kib,
-            "has_rate": site.chosen_rate_kib().is_some(),
-            "local": pairing.is_local && pairing.is_linked(),
-            "router_problem": self.router_problem(),
-            "serve": site.serve,
-            "map_port": site.map_port,
-            "carry": site.carry,
-            "shares": site.shares,
-            "offered": Vec::from_iter(offered.filter(|share| !share.is_reserved())),
-            "copies": copies.collect::<Value>(),
-            "remote_copies": remote.collect::<Value>(),
-            "problem": self.link_problem(),
-        });
-        extend(&mut row, self.summary());
-        extend(&mut row, self.ring_details());
-        row
+        SiteDetails {
+            allow: site.allow.map_or("none", Scope::as_str).into(),
+            board: pairing.open_link().map(|_| me).or(holder).map(Into::into),
+            boards: site.boards.len(),
+            carry: site.carry.clone(),
+            copies: copies.collect(),
+            has_rate: site.chosen_rate_kib().is_some(),
+            invited: is_invited,
+            local: pairing.is_local && pairing.is_linked(),
+            map_port: site.map_port,
+            offered: texts(offered.filter(|share| !share.is_reserved())),
+            problem: self.link_problem(),
+            rate_kib: site.rate_kib,
+            reach: texts(site.addresses()),
+            remote_copies: remote.collect(),
+            ring: self.ring_details(),
+            router_problem: self.router_problem(),
+            serve: site.serve,
+            shares: texts(&site.shares),
+            through: through.map(ToString::to_string),
+        }
     }
 
-    fn copy_row(&self, copy: &SiteCopy) -> Value {
+    fn copy_row(&self, copy: &SiteCopy) -> CopyRow {
         let (status, settings) = (self.status(copy), copy.settings.as_ref());
         let problem = status
             .problem
@@ -179,14 +182,17 @@ impl SiteView<'_> {
             "{} did not come back: the copy was incomplete, or lost them meanwhile. Those that it \
              lost are among its old files (`roundel site restore --old`, or --as-of).",
             counted(missing, "file"))));
-        let mut row = self.status_row(copy.origin.share(), &status, problem, true);
-        let more = json!({"bucket": copy.bucket().map(ToString::to_string),
-            "restore": copy.is_restore(), "done": copy.done, "missing": missing,
-            "public": copy.public, "part": copy.is_part,
-            "max_bytes": settings.map(|it| it.max_bytes),
-            "keep_days": settings.map(|it| it.keep_days)});
-        extend(&mut row, more);
-        row
+        CopyRow {
+            bucket: Some(copy.bucket().map(ToString::to_string)),
+            done: copy.done,
+            keep_days: Some(settings.map(|it| it.keep_days)),
+            max_bytes: Some(settings.map(|it| it.max_bytes)),
+            missing: Some(missing),
+            part: Some(copy.is_part),
+            public: Some(copy.public),
+            restore: copy.is_restore(),
+            ..self.status_row(copy.origin.share(), &status, problem, true)
+        }
     }
 
     pub(super) fn status_row(
@@ -195,18 +201,27 @@ impl SiteView<'_> {
         status: &CopyStatus,
         problem: Option<String>,
         is_inbound: bool,
-    ) -> Value {
+    ) -> CopyRow {
         let is_moving = self.pairing.is_linked() && (status.running || problem.is_none());
         let pace = (is_moving && status.lacking_bytes > 0)
             .then(|| self.pace(status.lacking_bytes, is_inbound));
         let (left_s, limited_by) = pace.unzip();
-        json!({"share": share, "restore": false, "done": false, "running": status.running,
-            "objects": status.objects, "bytes": status.bytes, "old_bytes": status.old_bytes,
-            "lacking": status.lacking, "lacking_bytes": status.lacking_bytes,
-            "left_s": left_s.flatten(), "limited_by": limited_by,
-            "held": matches!(status.problem, Some(CopyProblem::Held(_))),
-            "earlier_ring": status.problem == Some(CopyProblem::OtherRing),
-            "whole_at": status.whole_at, "problem": problem})
+        CopyRow {
+            bytes: status.bytes,
+            earlier_ring: status.problem == Some(CopyProblem::OtherRing),
+            held: matches!(status.problem, Some(CopyProblem::Held(_))),
+            lacking: status.lacking,
+            lacking_bytes: status.lacking_bytes,
+            left_s: left_s.flatten(),
+            limited_by,
+            objects: status.objects,
+            old_bytes: status.old_bytes,
+            problem,
+            running: status.running,
+            share: share.to_string(),
+            whole_at: status.whole_at,
+            ..CopyRow::default()
+        }
     }
 
     /// Returns whether the site's copies are the parts of this whole ring.
@@ -422,10 +437,4 @@ pub(super) fn incomplete(
         whole_ms: status.whole_at,
         is_held,
     })
-}
-
-pub(super) fn extend(row: &mut Value, more: Value) {
-    if let (Value::Object(row), Value::Object(more)) = (row, more) {
-        row.extend(more);
-    }
 }

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use roundel_base::access::Scope;
+use roundel_base::health::{JobFault, SecretKind};
 use roundel_base::object::BucketName;
 use roundel_base::sync::lock;
 use roundel_proto::object::ObjectError;
@@ -17,8 +20,6 @@ use crate::Failure;
 use crate::file::Total;
 use crate::front::site::OffSite;
 use crate::program::StoredS3Key;
-use roundel_base::health::JobFault;
-use roundel_base::health::SecretKind;
 
 /// A bucket with more pages than this is listed without its size.
 const PAGES_MAX: usize = 200;
@@ -27,9 +28,9 @@ const REUSE_FACTOR: u32 = 100;
 const REUSE_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// What writes a backup.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-enum Kind {
+pub enum Kind {
     /// The job that the page has set up.
     Job,
     /// restic, without reports.
@@ -39,9 +40,9 @@ enum Kind {
 }
 
 /// The state of a backup. Of several, the first in this list counts.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-enum State {
+pub enum State {
     /// It is kept for another ring.
     Copy,
     Retired,
@@ -59,39 +60,42 @@ enum State {
 }
 
 /// A row of `get_backups`.
-#[derive(Serialize)]
-pub(super) struct Row {
-    bucket: String,
-    kind: Kind,
-    state: State,
+#[derive(Serialize, Clone, Debug, Deserialize, JsonSchema)]
+pub struct Row {
+    pub bucket: String,
+    pub kind: Kind,
+    pub state: State,
     /// The state, or the fault, in a few words.
-    label: String,
-    fault: Option<JobFault>,
-    computer: Option<String>,
+    pub label: String,
+    #[schemars(with = "Option<Value>")]
+    pub fault: Option<JobFault>,
+    pub computer: Option<String>,
     /// The ring for which a copy is kept.
-    site: Option<String>,
-    good_ms: Option<u64>,
-    files: Option<u64>,
-    bytes: Option<u64>,
-    every_s: Option<u64>,
-    needs_sheet: bool,
+    pub site: Option<String>,
+    pub good_ms: Option<u64>,
+    pub files: Option<u64>,
+    pub bytes: Option<u64>,
+    pub every_s: Option<u64>,
+    pub needs_sheet: bool,
     /// The owner has a sheet, which does not name the right sites.
-    sheet_outdated: bool,
-    off_site: Vec<OffSite>,
-    keys: Vec<KeyRow>,
-    job: Option<JobReport>,
+    #[serde(default)]
+    pub sheet_outdated: bool,
+    pub off_site: Vec<OffSite>,
+    pub keys: Vec<KeyRow>,
+    pub(crate) job: Option<JobReport>,
 }
 
 /// An S3 key that is limited to the backup's bucket, or that the backup uses.
-#[derive(Serialize)]
-struct KeyRow {
-    access_key: String,
-    name: Option<String>,
-    scope: Scope,
+#[derive(Serialize, Clone, Debug, Deserialize, JsonSchema)]
+pub struct KeyRow {
+    pub access_key: String,
+    pub name: Option<String>,
+    #[schemars(with = "String")]
+    pub scope: Scope,
     /// The backup is known to use it.
-    in_use: bool,
+    pub in_use: bool,
     /// It is older than a revocation.
-    exposed: bool,
+    pub exposed: bool,
 }
 
 impl Backups<'_> {

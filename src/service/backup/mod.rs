@@ -16,8 +16,8 @@
 //! | `portable` | what travels with an off-site copy |
 
 mod evidence;
-mod list;
-mod method;
+pub mod list;
+pub mod method;
 mod portable;
 mod record;
 mod report;
@@ -26,12 +26,15 @@ mod upkeep;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
+use crate::method::Method;
 use roundel_base::object::BucketName;
 use roundel_base::time::Time;
 use roundel_proto::object::Objects;
 
 use crate::Service;
 use crate::file::{Fallback, ServiceRing, Total};
+use crate::method::Part;
+
 pub(crate) use report::JobReport;
 pub use upkeep::run;
 
@@ -69,5 +72,11 @@ impl<'a> Backups<'a> {
             true => Fallback::Degraded(Default::default()),
             false => Fallback::Nothing,
         })
+    }
+}
+
+impl<'a> Part<'a> for Backups<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        service.backups()
     }
 }

@@ -3,7 +3,8 @@
 //! It has lines `NAME=VALUE`; `web/assets/backup/job.sh` writes them. Whoever may write to the
 //! bucket can write it, so every value is bounded.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::health::JobFault;
 
@@ -14,7 +15,8 @@ const PATH_CHARS_MAX: usize = 80;
 const FOLDERS_MAX: usize = 32;
 
 /// A job's account of its last run. Times are by the computer's clock.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
 pub(crate) struct JobReport {
     /// The reason why the run has made no good backup.
     #[serde(skip)]

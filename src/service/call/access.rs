@@ -3,7 +3,7 @@
 use roundel_base::access::{Access, Caller, Refusal, Scope, granted, may};
 
 use crate::Service;
-use crate::method::Run;
+use crate::method::Domain;
 use crate::program::Callee;
 
 /// The reason why a caller may not make a call. Nothing was done.
@@ -95,12 +95,10 @@ impl Service {
 
     /// Checks that a caller may call a method. Those for keys and files check the reach later.
     pub(super) fn authorize_callee(&self, caller: Caller, callee: &Callee) -> Result<(), Denial> {
-        match callee.built_in().map(|it| &it.run) {
-            Some(Run::File(_)) if callee.scope() == Scope::Write => self.check_files(caller),
-            Some(
-                Run::Board { .. } | Run::File(_) | Run::Notify(crate::method::NotifyMethod::Health),
-            ) => self.check_scope(caller, callee.scope()),
-            _ => self.authorize(caller, callee.scope()),
+        match callee.built_in().map(|it| it.domain) {
+            Some(Domain::Files) if callee.scope() == Scope::Write => self.check_files(caller),
+            Some(Domain::Board | Domain::Files) => self.check_scope(caller, callee.scope()),
+            Some(Domain::Ring) | None => self.authorize(caller, callee.scope()),
         }
     }
 

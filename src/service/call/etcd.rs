@@ -75,7 +75,6 @@ mod tests {
     use roundel_base::strong::etcd::{DeleteRange, Range};
 
     use super::*;
-    use crate::method::Table;
 
     fn range(keys: KeyRange, limit: i64) -> Op {
         Op::Range(Box::new(Range {
@@ -89,7 +88,10 @@ mod tests {
     fn a_write_in_a_branch_that_may_not_run_needs_the_scope_write() {
         let scope = |txn| {
             let name = method_name(&EtcdCall::Txn(txn));
-            Table::standard().find(name).unwrap().scope
+            crate::method_table(&Default::default())
+                .find(name)
+                .unwrap()
+                .scope
         };
         let delete = Op::DeleteRange(DeleteRange {
             keys: KeyRange::all(),

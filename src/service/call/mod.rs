@@ -32,6 +32,7 @@ use std::sync::Arc;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Reply};
 
+pub use crate::method::CallOptions;
 pub use access::Denial;
 pub(crate) use access::check_secret;
 pub(crate) use error::ErrorCode;
@@ -89,16 +90,6 @@ pub enum Channel {
     Tls,
     /// From another host, without encryption.
     ClearText,
-}
-
-/// Options of a call that the service applies, and the board does not see.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CallOptions {
-    /// The write fires no triggers. Needs the scope admin while the ring has triggers.
-    pub skips_triggers: bool,
-    /// The prefix of a watch is the whole name of a key, and changes of other keys do not end the
-    /// wait. The reply can still list such keys.
-    pub watches_one_key: bool,
 }
 
 impl Service {
@@ -197,6 +188,13 @@ impl Service {
         options: CallOptions,
         context: &CallContext,
     ) -> Result<Reply, ExecuteError> {
+        if roundel_base::HAS_ASSERTIONS && !matches!(call, Call::Overview) {
+            assert_eq!(
+                method_name(&call),
+                Some(method.name),
+                "a call has one method"
+            );
+        }
         if let Some(reach) = self.reach(context.caller) {
             Box::pin(reach.check(&self.board, method, &call)).await?;
         }

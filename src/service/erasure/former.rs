@@ -6,14 +6,16 @@
 //! The answer holds until that id rejoins, as a copy of the erased card does.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::sync::Notify;
 
+use crate::method::Method;
 use roundel_base::activity::{ExcludedBoard, Exclusion};
 use roundel_base::call::{Call, Event, Reply};
 use roundel_base::id::Id;
@@ -24,10 +26,11 @@ use roundel_wire::device::request::Request;
 use roundel_wire::device::url::Url;
 
 use super::{BOARD_FIELD, PROGRESS_FIELD, Progress};
-use crate::method::{Outcome, shape::json, unexpected_reply};
+use crate::context::CallContext;
+use crate::method::{Outcome, Part, unexpected_reply};
 use crate::program::device::Post;
 use crate::setting::{Setting, Table};
-use crate::{Failure, Service};
+use crate::{Failure, Service, methods};
 
 /// A board is probed for this long after it has left, was listed, or has last reported progress.
 const WATCH_TIME: Duration = Duration::from_secs(600);
@@ -74,28 +77,6 @@ impl<'a> Former<'a> {
     pub(crate) fn new(service: &'a Service) -> Self {
         let state = &service.shared.former;
         Former { service, state }
-    }
-
-    /// Answers `get_former_nodes`. A board may be erased long after it has left, so this also
-    /// begins to ask them.
-    pub(crate) async fn describe(self) -> Outcome {
-        let mut boards = self.list().await?;
-        boards.sort_by_key(|it| !it.has_left);
-        let is_erased = |board| self.progress_of(board).is_some_and(Progress::has_ended);
-        let unerased = boards.iter().filter(|it| !is_erased(it));
-        unerased
-            .take(LISTED_WATCH_MAX)
-            .for_each(|it| self.watch(it.id));
-        let rows = boards.iter().map(|board| {
-            let state = match board.exclusion {
-                Exclusion::Revoked => "revoked",
-                Exclusion::Removed | Exclusion::OtherKey => "removed",
-            };
-            let (addr, port) = board.endpoint.map(|it| (it.ip(), it.port())).unzip();
-            json!({"id": board.id, "name": board.name, "state": state, "addr": addr, "port": port,
-                "has_left": board.has_left, "erasure": self.progress_of(board)})
-        });
-        json(&json!({"nodes": Vec::from_iter(rows)}))
     }
 
     /// Begins to ask a board that has just left.
@@ -183,6 +164,67 @@ impl<'a> Former<'a> {
             lock(&self.state.unsaved).clear();
         }
     }
+}
+
+impl<'a> Part<'a> for Former<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        Former::new(service)
+    }
+}
+
+methods! {
+    /// Lists the boards that were `removed` or `revoked`. `erasure` is the last state that a board
+    /// has reported of its own: running, blocked, partial or done.
+    get_former_nodes: Read, Ring, Reads, Plain;
+}
+
+/// The result of `get_former_nodes`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct FormerNodes {
+    pub nodes: Vec<FormerNode>,
+}
+
+/// A board that was removed or revoked.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FormerNode {
+    pub addr: Option<IpAddr>,
+    pub erasure: Option<Progress>,
+    pub has_left: bool,
+    pub id: String,
+    pub name: Option<String>,
+    pub port: Option<u16>,
+    pub state: String,
+}
+
+/// A board may be erased long after it has left, so this also begins to ask them.
+async fn get_former_nodes(former: Former<'_>, (): (), _: &CallContext) -> Outcome<FormerNodes> {
+    let mut boards = former.list().await?;
+    boards.sort_by_key(|it| !it.has_left);
+    let is_erased = |board| former.progress_of(board).is_some_and(Progress::has_ended);
+    let unerased = boards.iter().filter(|it| !is_erased(it));
+    unerased
+        .take(LISTED_WATCH_MAX)
+        .for_each(|it| former.watch(it.id));
+    let rows = boards.iter().map(|board| {
+        let state = match board.exclusion {
+            Exclusion::Revoked => "revoked",
+            Exclusion::Removed | Exclusion::OtherKey => "removed",
+        };
+        let (addr, port) = board.endpoint.map(|it| (it.ip(), it.port())).unzip();
+        FormerNode {
+            addr,
+            erasure: former.progress_of(board),
+            has_left: board.has_left,
+            id: board.id.to_string(),
+            name: board.name.as_ref().map(ToString::to_string),
+            port,
+            state: state.into(),
+        }
+    });
+    Ok(FormerNodes {
+        nodes: rows.collect(),
+    })
 }
 
 /// Follows the erasure of former boards. It sleeps while no board is watched.

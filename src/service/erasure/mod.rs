@@ -17,16 +17,22 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::machine::{Machine, Storage, TaskState};
-use crate::method::{Args, Outcome, flag, shape::json};
-use crate::{Failure, Service};
+use crate::method::Method;
 use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::{Call, LeaveMode, NodeState, Overview, Reply};
+use roundel_base::id::Id;
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::Code;
+
+use crate::context::CallContext;
+use crate::machine::{Machine, Storage, TaskState};
+use crate::method::result::Accepted;
+use crate::method::{Outcome, Part};
+use crate::{Failure, Service, methods, params};
 
 /// The time for clients to see the state `erasing`, before the board stops.
 const STOP_DELAY: Duration = Duration::from_secs(1);
@@ -55,7 +61,7 @@ pub const PROGRESS_FIELD: &str = "Roundel-Erasure";
 pub const BOARD_FIELD: &str = "Roundel-Board";
 
 /// The state of a board that has stopped in order to overwrite its data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Progress {
     /// The board is overwriting its data.
@@ -90,9 +96,10 @@ impl Progress {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+/// The step that an erasure has reached while the board still runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "state", content = "fault", rename_all = "lowercase")]
-enum Stage {
+pub enum Stage {
     #[default]
     Idle,
     Retiring,
@@ -109,16 +116,16 @@ pub(crate) struct ErasureState {
 }
 
 /// What erasing the board would do now.
-#[derive(Debug, Default, Serialize)]
-struct Plan {
+#[derive(Debug, Default, Serialize, Clone, Deserialize, JsonSchema)]
+pub struct Plan {
     /// The board first hands its data to its ring.
-    leaves: bool,
+    pub leaves: bool,
     /// The board may have the only replica of something.
-    discards: bool,
+    pub discards: bool,
     /// The reason why it cannot be erased now, with the next step.
-    refusal: Option<String>,
+    pub refusal: Option<String>,
     /// The paragraphs that the owner must see before confirming.
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 impl Plan {
@@ -244,73 +251,6 @@ impl<'a> Erasure<'a> {
         Erasure { service, state }
     }
 
-    /// Answers `get_erasure`.
-    pub(crate) async fn describe(self) -> Outcome {
-        #[derive(Serialize)]
-        struct Row<'a> {
-            node: String,
-            name: &'a str,
-            /// The address that shows the progress once the board has stopped.
-            url: String,
-            powers_off: bool,
-            plan: Plan,
-            progress: Stage,
-        }
-        let (env, plan) = (self.service.env(), self.plan().await?);
-        let endpoint = self.service.overview().await?.endpoint;
-        json(&Row {
-            node: env.id.to_string(),
-            name: env.name.as_str(),
-            url: format!(
-                "http://{}/",
-                SocketAddr::new(endpoint.ip(), endpoint.port())
-            ),
-            powers_off: self.machine().is_some(),
-            plan,
-            progress: lock(&self.state.stage).clone(),
-        })
-    }
-
-    /// Answers `erase_board`.
-    pub(crate) async fn request(self, args: &Args<'_>) -> Outcome {
-        if args.id_required("node")? != self.service.env().id {
-            return Err(Failure::params(
-                "that is not this board's id, so nothing was erased; see get_erasure",
-            ));
-        }
-        let (may_discard, plan) = (flag(args, "discard")?, self.plan().await?);
-        let mut stage = lock(&self.state.stage);
-        if *stage == Stage::Retiring {
-            let reason = "this board is leaving its ring; erase it once it has left";
-            return Err(Failure::new(Code::Unavailable, reason));
-        } else if !matches!(*stage, Stage::Leaving | Stage::Erasing) {
-            if let Some(reason) = plan.refusal {
-                return Err(Failure::new(Code::Unavailable, reason));
-            } else if plan.discards && !may_discard {
-                return Err(Failure::params(
-                    "this board may have the only replica of some data, so nothing was erased; \
-                     read the warnings of get_erasure, and confirm with discard",
-                ));
-            }
-            *stage = match plan.leaves {
-                true => Stage::Leaving,
-                false => Stage::Erasing,
-            };
-            self.state.requested.notify_one();
-        }
-        json(&serde_json::json!({"accepted": true}))
-    }
-
-    /// Answers `retire_board`.
-    pub(crate) async fn retire(self) -> Outcome {
-        let mut stage = lock(&self.state.stage);
-        if matches!(*stage, Stage::Idle | Stage::Failed(_)) {
-            *stage = Stage::Retiring;
-            self.state.requested.notify_one();
-        }
-        json(&serde_json::json!({"accepted": true}))
-    }
-
     async fn leave(&self) -> Result<(), String> {
         let left = self.service.board.call(Call::Leave(LeaveMode::Orderly));
         left.await.map(drop).map_err(|error| error.to_string())
@@ -365,6 +305,98 @@ impl<'a> Erasure<'a> {
         }
         "the board's system does not respond; restart the board, and try again".to_owned()
     }
+}
+
+impl<'a> Part<'a> for Erasure<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        Erasure::new(service)
+    }
+}
+
+methods! {
+    /// Shows what erasing this board would do, and how far it has come.
+    get_erasure: Read, Ring, Reads, Plain;
+    /// Starts an orderly leave, and returns at once. get_erasure has its progress.
+    retire_board: Admin, Ring, Changes, Plain;
+    /// Makes this board leave its ring, and then overwrites its data, keys and identity.
+    erase_board: Admin, Ring, Changes, Plain;
+}
+
+params! {
+    /// A request to erase this board.
+    struct Erase {
+        /// this board's id, as a confirmation
+        node: Id,
+        /// true: also if it may have the only replica
+        discard: bool,
+    }
+}
+
+/// The result of `get_erasure`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ErasureView {
+    pub node: String,
+    pub name: String,
+    /// The address that shows the progress once the board has stopped.
+    pub url: String,
+    pub powers_off: bool,
+    pub plan: Plan,
+    pub progress: Stage,
+}
+
+async fn get_erasure(erasure: Erasure<'_>, (): (), _: &CallContext) -> Outcome<ErasureView> {
+    let (env, plan) = (erasure.service.env(), erasure.plan().await?);
+    let endpoint = erasure.service.overview().await?.endpoint;
+    Ok(ErasureView {
+        node: env.id.to_string(),
+        name: env.name.to_string(),
+        url: format!(
+            "http://{}/",
+            SocketAddr::new(endpoint.ip(), endpoint.port())
+        ),
+        powers_off: erasure.machine().is_some(),
+        plan,
+        progress: lock(&erasure.state.stage).clone(),
+    })
+}
+
+async fn retire_board(erasure: Erasure<'_>, (): (), _: &CallContext) -> Outcome<Accepted> {
+    let mut stage = lock(&erasure.state.stage);
+    if matches!(*stage, Stage::Idle | Stage::Failed(_)) {
+        *stage = Stage::Retiring;
+        erasure.state.requested.notify_one();
+    }
+    Ok(Accepted { accepted: true })
+}
+
+async fn erase_board(erasure: Erasure<'_>, params: Erase, _: &CallContext) -> Outcome<Accepted> {
+    if params.node != erasure.service.env().id {
+        return Err(Failure::params(
+            "that is not this board's id, so nothing was erased; see get_erasure",
+        ));
+    }
+    let (may_discard, plan) = (params.discard, erasure.plan().await?);
+    let mut stage = lock(&erasure.state.stage);
+    if *stage == Stage::Retiring {
+        let reason = "this board is leaving its ring; erase it once it has left";
+        return Err(Failure::new(Code::Unavailable, reason));
+    } else if !matches!(*stage, Stage::Leaving | Stage::Erasing) {
+        if let Some(reason) = plan.refusal {
+            return Err(Failure::new(Code::Unavailable, reason));
+        } else if plan.discards && !may_discard {
+            return Err(Failure::params(
+                "this board may have the only replica of some data, so nothing was erased; \
+                     read the warnings of get_erasure, and confirm with discard",
+            ));
+        }
+        *stage = match plan.leaves {
+            true => Stage::Leaving,
+            false => Stage::Erasing,
+        };
+        erasure.state.requested.notify_one();
+    }
+    Ok(Accepted { accepted: true })
 }
 
 /// Carries out the requests to erase this board. Returns once `begin` has made the erasure durable.

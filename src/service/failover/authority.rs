@@ -11,17 +11,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
+use crate::method::Method;
 use roundel_base::call::{Call, Reply};
 use roundel_base::program::Program;
 use roundel_wire::jsonrpc::Code;
 
 use crate::certificate::{Authority, is_local};
-use crate::method::{Args, Outcome};
-use crate::program::to_json;
+use crate::context::CallContext;
+use crate::method::{Outcome, Part};
 use crate::setting::{Setting, Table};
-use crate::{Failure, Service, Topic};
+use crate::{Failure, Service, Topic, methods, params};
 
 /// The time in which the other boards learn of a new authority, or tell of an older one.
 const SPREAD_TIME: Duration = Duration::from_secs(1);
@@ -83,41 +85,6 @@ impl RingAuthority<'_> {
         Ok(settings.apply(changes).await?)
     }
 
-    /// Implements `get_authority`.
-    pub(crate) async fn get(&self, args: &Args<'_>) -> Outcome {
-        let (service, state) = (self.0, self.0.failover_state());
-        let host = args.text_of("host")?.map(|it| it.to_ascii_lowercase());
-        let before = state.authority().map(|it| it.id);
-        let mut authority = self.ensure().await?;
-        if before.as_ref() != Some(&authority.id) {
-            service.sleep(SPREAD_TIME).await;
-            authority = state.authority().unwrap_or(authority);
-        }
-        let mut others = self.old_certificates(&authority).await?;
-        let old_count = others.len();
-        others.extend(state.certificate_outside(&authority));
-        let imported = service.imported_certificate();
-        let is_imported = host.as_ref().and_then(|it| imported.for_host(it)).is_some();
-        if let Some(host) = host.filter(|it| !is_imported && !state.is_ring_address(it)) {
-            let own = state
-                .system()
-                .and_then(|it| it.certificate_for(&host, &authority));
-            others.extend(own.filter(|it| !is_local(&host) && !others.contains(it)));
-        }
-        let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
-        let encode = |der| pem::encode_config(&pem::Pem::new("CERTIFICATE", der), config);
-        let pem = authority.certificate + &String::from_iter(others.into_iter().map(encode));
-        to_json(&json!({"id": authority.id, "pem": pem, "old": old_count}))
-    }
-
-    /// Implements `drop_old_certificates`.
-    pub(crate) async fn drop_old(&self) -> Outcome {
-        let mut authority = self.ensure().await?;
-        authority.keeps.clear();
-        self.store(&authority).await?;
-        to_json(&json!({"dropped": true}))
-    }
-
     /// Returns the self-signed certificates that the online boards still present.
     async fn old_certificates(&self, authority: &Authority) -> Result<Vec<Vec<u8>>, Failure> {
         let (service, overview) = (self.0, self.0.overview().await?);
@@ -150,4 +117,85 @@ impl RingAuthority<'_> {
         let answer = serde_json::to_vec(&self.old_certificate());
         answer.ok().map(Bytes::from)
     }
+}
+
+impl<'a> Part<'a> for RingAuthority<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        RingAuthority(service)
+    }
+}
+
+methods! {
+    /// Returns the ring's certificate authority, with which clients verify every board.
+    get_authority: Admin, Ring, Reads, Plain;
+    /// Ends the self-signed certificates that updated boards have kept.
+    drop_old_certificates: Admin, Ring, Changes, Plain;
+}
+
+params! {
+    /// The host that a client will verify.
+    struct ForHost {
+        /// the address or name at which a client will reach this board
+        host: Option<String>,
+    }
+}
+
+/// The result of `get_authority`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct AuthorityView {
+    pub id: String,
+    /// The number of self-signed certificates in `pem`.
+    pub old: usize,
+    pub pem: String,
+}
+
+/// The result of `drop_old_certificates`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Dropped {
+    pub dropped: bool,
+}
+
+async fn get_authority(
+    ring: RingAuthority<'_>,
+    params: ForHost,
+    _: &CallContext,
+) -> Outcome<AuthorityView> {
+    let (service, state) = (ring.0, ring.0.failover_state());
+    let host = params.host.map(|it| it.to_ascii_lowercase());
+    let before = state.authority().map(|it| it.id);
+    let mut authority = ring.ensure().await?;
+    if before.as_ref() != Some(&authority.id) {
+        service.sleep(SPREAD_TIME).await;
+        authority = state.authority().unwrap_or(authority);
+    }
+    let mut others = ring.old_certificates(&authority).await?;
+    let old_count = others.len();
+    others.extend(state.certificate_outside(&authority));
+    let imported = service.imported_certificate();
+    let is_imported = host.as_ref().and_then(|it| imported.for_host(it)).is_some();
+    if let Some(host) = host.filter(|it| !is_imported && !state.is_ring_address(it)) {
+        let own = state
+            .system()
+            .and_then(|it| it.certificate_for(&host, &authority));
+        others.extend(own.filter(|it| !is_local(&host) && !others.contains(it)));
+    }
+    let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+    let encode = |der| pem::encode_config(&pem::Pem::new("CERTIFICATE", der), config);
+    let pem = authority.certificate + &String::from_iter(others.into_iter().map(encode));
+    Ok(AuthorityView {
+        id: authority.id,
+        old: old_count,
+        pem,
+    })
+}
+
+async fn drop_old_certificates(
+    ring: RingAuthority<'_>,
+    (): (),
+    _: &CallContext,
+) -> Outcome<Dropped> {
+    let mut authority = ring.ensure().await?;
+    authority.keeps.clear();
+    ring.store(&authority).await?;
+    Ok(Dropped { dropped: true })
 }

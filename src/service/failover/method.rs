@@ -3,8 +3,11 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
+use crate::Service;
+use crate::method::Method;
 use roundel_base::access::Access;
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::id::Id;
@@ -12,12 +15,105 @@ use roundel_base::pair::PairState;
 
 use super::setting::{Automatic, Certificate, Chosen, LocalCertificate, NoFailover, ring_host};
 use super::{Failover, LOCAL_NAME};
-use crate::method::{Args, Outcome, flag};
-use crate::program::to_json;
+use crate::context::CallContext;
+use crate::method::result::texts;
+use crate::method::{Outcome, Part};
 use crate::setting::Setting;
+use crate::{methods, params};
 
 /// The owner waits this often, and this long each time, for the mandate to be stored.
 const POLLS: (u32, Duration) = (80, Duration::from_millis(50));
+
+methods! {
+    /// Reports the ring's address, and whether one board of two serves the files alone.
+    get_failover: Read, Ring, Reads, Plain;
+    /// Sets the ring's address, or switches failover on or off.
+    set_failover: Admin, Ring, Changes, Plain;
+}
+
+params! {
+    /// The settings to change.
+    struct Change {
+        /// false keeps one board of two from listing files alone
+        on: Option<bool>,
+        /// an IPv4 address, a host name, "auto" or "none"
+        address: Option<String>,
+        /// whether roundel.local has the ring's certificate
+        local: Option<bool>,
+    }
+}
+
+/// The ring's address, and the state of a ring of two.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FailoverView {
+    pub address: Option<String>,
+    pub fingerprint: Option<String>,
+    pub incomplete: Option<Incomplete>,
+    pub local: bool,
+    pub name: Option<String>,
+    pub on: bool,
+    pub source: String,
+    pub state: String,
+    pub synced_ms: Option<u64>,
+}
+
+/// The files that this board does not have whole.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Incomplete {
+    pub count: u64,
+    pub files: Vec<String>,
+}
+
+async fn get_failover(
+    failover: Failover<'_>,
+    (): (),
+    context: &CallContext,
+) -> Outcome<FailoverView> {
+    let may_use_files = failover.service.may_use_files(context.caller);
+    Ok(failover.describe(may_use_files).await)
+}
+
+async fn set_failover(
+    failover: Failover<'_>,
+    params: Change,
+    _: &CallContext,
+) -> Outcome<FailoverView> {
+    match params.address.as_deref() {
+        None => {}
+        Some("auto") => {
+            // Programs have the current address, so a card keeps it for as long as it can.
+            let current = failover.networks().and(failover.ring_address());
+            let address =
+                current.or(Automatic::get(&failover.state.program(), "").map(|it| it.address));
+            failover
+                .store(address.map(|it| Automatic::new(it, None)))
+                .await?;
+            failover.store::<Chosen>(None).await?;
+        }
+        Some("none") => failover.store(Some(Chosen { host: None })).await?,
+        Some(text) => {
+            let host = Some(failover.check_host(text).await?);
+            failover.store(Some(Chosen { host })).await?;
+        }
+    }
+    if let Some(is_on) = params.on {
+        failover.store((!is_on).then_some(NoFailover {})).await?;
+    }
+    if let Some(is_local) = params.local {
+        failover
+            .store(is_local.then_some(LocalCertificate {}))
+            .await?;
+    }
+    Ok(failover.describe(true).await)
+}
+
+impl<'a> Part<'a> for Failover<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        service.failover()
+    }
+}
 
 impl Failover<'_> {
     /// Gives the waiting board the mandate, and returns once it serves.
@@ -32,41 +128,6 @@ impl Failover<'_> {
         Err(CallError::unavailable(
             "the board could not store the decision yet; see `roundel status`",
         ))
-    }
-
-    /// Applies the changes, and describes the result.
-    pub(crate) async fn change(&self, args: &Args<'_>) -> Outcome {
-        let given = |name| {
-            args.raw(name)
-                .filter(|it| !it.is_null())
-                .map(|_| flag(args, name))
-                .transpose()
-        };
-        let (is_on, is_local) = (given("on")?, given("local")?);
-        match args.text_of("address")?.as_deref() {
-            None => {}
-            Some("auto") => {
-                // Programs have the current address, so a card keeps it for as long as it can.
-                let current = self.networks().and(self.ring_address());
-                let address =
-                    current.or(Automatic::get(&self.state.program(), "").map(|it| it.address));
-                self.store(address.map(|it| Automatic::new(it, None)))
-                    .await?;
-                self.store::<Chosen>(None).await?;
-            }
-            Some("none") => self.store(Some(Chosen { host: None })).await?,
-            Some(text) => {
-                let host = Some(self.check_host(text).await?);
-                self.store(Some(Chosen { host })).await?;
-            }
-        }
-        if let Some(is_on) = is_on {
-            self.store((!is_on).then_some(NoFailover {})).await?;
-        }
-        if let Some(is_local) = is_local {
-            self.store(is_local.then_some(LocalCertificate {})).await?;
-        }
-        self.describe(true).await
     }
 
     async fn check_host(&self, text: &str) -> Result<String, CallError> {
@@ -111,7 +172,7 @@ impl Failover<'_> {
         Err(CallError::Invalid(reason.into()))
     }
 
-    pub(crate) async fn describe(&self, names_files: bool) -> Outcome {
+    async fn describe(&self, names_files: bool) -> FailoverView {
         let (state, synced_ms) = match self.service.objects().pair_state().await {
             PairState::Ordinary => ("ordinary", None),
             PairState::Deciding => ("deciding", None),
@@ -132,14 +193,26 @@ impl Failover<'_> {
             None => "manual",
         };
         let incomplete = self.service.objects().poll_incomplete().await;
-        let view = json!({"on": NoFailover::get(&program, "").is_none(), "state": state,
-            "synced_ms": synced_ms, "source": source,
-            "incomplete": incomplete.map(|it| json!({"count": it.count,
-                "files": if names_files { it.names } else { Vec::new() }})),
-            "address": host.map(|it| format!("{it}:{port}")),
-            "name": self.state.has_mdns().then(|| format!("{LOCAL_NAME}:{port}")),
-            "local": LocalCertificate::get(&program, "").is_some(),
-            "fingerprint": certified.and_then(|it| Some(Id::of(it.cert.first()?)))});
-        to_json(&view)
+        FailoverView {
+            address: host.map(|it| format!("{it}:{port}")),
+            fingerprint: certified.and_then(|it| Some(Id::of(it.cert.first()?).to_string())),
+            incomplete: incomplete.map(|it| Incomplete {
+                count: it.count as u64,
+                files: if names_files {
+                    texts(it.names)
+                } else {
+                    Vec::new()
+                },
+            }),
+            local: LocalCertificate::get(&program, "").is_some(),
+            name: self
+                .state
+                .has_mdns()
+                .then(|| format!("{LOCAL_NAME}:{port}")),
+            on: NoFailover::get(&program, "").is_none(),
+            source: source.into(),
+            state: state.into(),
+            synced_ms,
+        }
     }
 }

@@ -11,8 +11,8 @@
 //! | `session` | the owner's sessions at the ring's name or address |
 
 mod address;
-mod authority;
-mod method;
+pub mod authority;
+pub mod method;
 mod session;
 mod setting;
 mod upkeep;

@@ -23,19 +23,19 @@
 
 mod access;
 mod archive;
-mod bucket;
+pub mod bucket;
 pub mod checksum;
 mod damage;
 pub mod dlna;
 mod download;
 mod error;
-mod history;
+pub mod history;
 pub mod media_type;
-mod method;
+pub mod method;
 pub mod path;
 mod slot;
 mod survivor;
-mod total;
+pub mod total;
 mod transfer;
 mod upload;
 mod writer;

@@ -7,21 +7,19 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
-use serde_json::value::to_raw_value;
 use unicode_normalization::UnicodeNormalization;
 
-use roundel_base::access::Caller;
 use roundel_base::object::{BucketName, KEY_BYTES_MAX, ObjectName};
 use roundel_proto::object::folder::parent_of;
 use roundel_proto::object::history::View;
 use roundel_proto::object::{ListRequest, Listing, ObjectError, Objects};
 
 use super::{Fallback, ServiceRing};
-use crate::method::{Args, Outcome};
-use crate::program::flag;
-use crate::{Failure, Service};
+use crate::context::CallContext;
+use crate::method::{Outcome, Raw, Required};
+use crate::{Failure, Service, methods, params};
 
 /// The paths in one call of `resolve_paths`.
 pub const PATHS_MAX: usize = 250;
@@ -33,7 +31,7 @@ const ENTRIES_PER_PATH: usize = 2;
 const PAGES_MAX: usize = 4;
 
 /// The kind of thing at a path. A folder hides a file of the same name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PathKind {
     File,
@@ -41,7 +39,7 @@ pub enum PathKind {
 }
 
 /// A path as the bucket has it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Clone, JsonSchema)]
 pub struct Resolved {
     /// The path, with each existing part spelled as it is stored.
     pub key: String,
@@ -222,11 +220,45 @@ pub fn unless_offline<T>(result: Result<T, ObjectError>, default: T) -> Result<T
     }
 }
 
-/// Implements `resolve_paths`.
-pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Caller) -> Outcome {
-    let bucket = args.bucket_required("bucket")?;
+methods! {
+    /// Finds the stored spelling of paths, and whether each is a file or a folder. It needs the
+    /// rights of list_objects.
+    resolve_paths: Read, Files, Reads, Plain;
+}
+
+params! {
+    /// The paths to find.
+    struct ResolvePaths {
+        /// a bucket's name
+        bucket: BucketName,
+        /// a list of at most 250 keys, best in order
+        paths: Required<Raw> as "array",
+        /// true: also find removed files; needs the scope write
+        trash: bool,
+    }
+}
+
+/// The result of `resolve_paths`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ResolvedPaths {
+    /// Whether enough boards were online to be sure.
+    pub checked: bool,
+    pub paths: Vec<Resolved>,
+    pub synced_ms: Option<u64>,
+}
+
+async fn resolve_paths(
+    service: &Service,
+    params: ResolvePaths,
+    context: &CallContext,
+) -> Outcome<ResolvedPaths> {
+    let (bucket, caller) = (params.bucket, context.caller);
     service.may_read_bucket(caller, &bucket)?;
-    let paths = args.raw("paths").map(|it| serde_json::from_str(it.text()));
+    let paths = params
+        .paths
+        .0
+        .json()
+        .map(|it| serde_json::from_str(it.text()));
     let paths = paths.and_then(Result::ok).filter(|paths: &Vec<String>| {
         paths.len() <= PATHS_MAX && paths.iter().all(|path| path.len() <= KEY_BYTES_MAX)
     });
@@ -240,7 +272,7 @@ pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Ca
     let synced_ms = Arc::<OnceLock<u64>>::default();
     let objects = service.objects_with(Fallback::Degraded(synced_ms.clone()));
     let mut resolver = Resolver::new(&objects, &bucket);
-    resolver.includes_trash = flag(args, "trash")?;
+    resolver.includes_trash = params.trash;
     if resolver.includes_trash {
         service.histories().check_reader(caller, &bucket)?;
     }
@@ -258,6 +290,9 @@ pub(crate) async fn resolve_paths(service: &Service, args: &Args<'_>, caller: Ca
     let rows = unless_offline(resolved.await, None)?;
     let is_checked = rows.is_some() && synced_ms.get().is_none();
     let rows = rows.unwrap_or_else(|| paths.iter().map(|it| Resolved::unchecked(it)).collect());
-    let result = json!({"paths": rows, "checked": is_checked, "synced_ms": synced_ms.get()});
-    Ok(to_raw_value(&result).expect("a JSON value can be serialised"))
+    Ok(ResolvedPaths {
+        checked: is_checked,
+        paths: rows,
+        synced_ms: synced_ms.get().copied(),
+    })
 }

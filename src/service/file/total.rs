@@ -1,6 +1,7 @@
 //! The number, size and age of the files in a bucket or folder.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::limit;
 use roundel_base::object::{BucketName, Object};
@@ -12,15 +13,15 @@ pub const JOB_REPORT: &str = "roundel-report.txt";
 pub(crate) const SKEW_MS_MAX: u64 = 3_600_000;
 
 /// The sums of the pages that were listed so far.
-#[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Total {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Total {
     /// Folders do not count.
-    pub(crate) files: u64,
-    pub(crate) bytes: u64,
+    pub files: u64,
+    pub bytes: u64,
     /// The time at which the newest file was stored. Parts of backups do not count.
-    pub(crate) written_ms: Option<u64>,
+    pub written_ms: Option<u64>,
     /// The key after which the next page begins.
-    pub(super) next: Option<String>,
+    pub next: Option<String>,
 }
 
 impl Total {

@@ -23,17 +23,18 @@ use tokio::sync::watch;
 
 use roundel_proto::ssdp::SharedDevice;
 use roundel_script::BoxFuture;
+use roundel_wire::jsonrpc::Code;
 
-use crate::Service;
-use crate::context::CallContext;
 use crate::duplex::{DuplexAnswer, DuplexBody};
 use crate::health::Report;
-use crate::method::{Args, Method, Outcome, not_served};
+use crate::method::Method;
 use crate::quota::Arrival;
 use crate::stream::StreamRequest;
+use crate::{Failure, Service};
 use frame::{FrameAnswer, FrameRequest, error_frame};
-pub use route::{Audience, Route, StreamRoute};
 use site::{Link, SiteLinks};
+
+pub use route::{Audience, Route, StreamRoute};
 
 /// Answers a request that arrived over HTTP/2.
 pub type GrpcHandler = fn(&Service, StreamRequest) -> BoxFuture<'_, DuplexAnswer>;
@@ -64,15 +65,9 @@ pub trait FrontEnd: Any + Send + Sync {
         None
     }
 
-    /// Starts a method of the table, if this front end implements it. The caller has its scope.
-    fn start_method<'a>(
-        &self,
-        service: &'a Service,
-        method: &Method,
-        args: &'a Args<'a>,
-        context: &'a CallContext,
-    ) -> Option<BoxFuture<'a, Outcome>> {
-        None
+    /// Returns the rows of its methods, one list for each file.
+    fn methods(&self) -> &'static [&'static [Method]] {
+        &[]
     }
 
     /// Answers a request of another board, if its [`Topic`](crate::Topic) is that of
@@ -202,4 +197,9 @@ impl Service {
             },
         }
     }
+}
+
+pub(crate) fn not_served() -> Failure {
+    let reason = "this program was built without that feature; use a board that has it";
+    Failure::new(Code::MethodNotFound, reason)
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
@@ -15,7 +16,7 @@ use roundel_wire::jsonrpc::{Dest, Request};
 
 use crate::Failure;
 use crate::context::CallContext;
-use crate::method::{Args, Outcome};
+use crate::method::Outcome;
 
 /// The sites of a ring, as one board knows them.
 pub trait SiteLinks: Send + Sync {
@@ -85,7 +86,7 @@ pub trait SiteLinks: Send + Sync {
 }
 
 /// A site with which a bucket is shared.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct OffSite {
     /// The site's name.
     pub site: String,
@@ -95,7 +96,7 @@ pub struct OffSite {
 }
 
 /// What is known of a site's copy of a bucket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum OffSiteState {
     /// It has been complete.
@@ -139,17 +140,4 @@ pub struct Membership {
     pub id: Id,
     /// The boards that sign for the ring, or that it has applied with.
     pub boards: Vec<Id>,
-}
-
-/// Parses an optional parameter that names a site.
-pub fn site_name(args: &Args<'_>, parameter: &str) -> Result<Option<SiteName>, Failure> {
-    let name = args.text_of(parameter)?.map(|text| SiteName::new(&text));
-    name.transpose()
-        .map_err(|error| Failure::params(format!("parameter '{parameter}': {error}")))
-}
-
-/// Like [`site_name`], for a required parameter.
-pub fn required_site_name(args: &Args<'_>, parameter: &str) -> Result<SiteName, Failure> {
-    let reason = format!("parameter '{parameter}' is null; name a site");
-    site_name(args, parameter)?.ok_or_else(|| Failure::params(reason))
 }

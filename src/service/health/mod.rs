@@ -37,6 +37,7 @@ mod s3_key;
 mod survey;
 mod system;
 mod unplug;
+mod view;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -57,6 +58,7 @@ pub(crate) use report::VERDICTS;
 pub use report::{Evented, Report};
 pub(crate) use room::{is_room_low, stored_bytes};
 pub(crate) use unplug::{replicated, unplug_caveat, unplug_reason};
+pub use view::{AlertView, HealthView};
 
 use crate::{Service, race};
 use roundel_base::health::{Alert, Backup, Data, Subject};

@@ -1,18 +1,18 @@
 //! The problems and the verdict of a ring, and the result of `get_health`.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use roundel_base::call::{Overview, Risk};
+use roundel_base::health::{
+    Alert, Board, Disk, Problem, Reader, Severity, Subject, Wording, sentences,
+};
 use roundel_base::id::Id;
 use roundel_base::object::Usage;
 
 use super::room::Space;
 use super::rules::{self, Links};
+use super::{AlertView, HealthView};
 use crate::migrate::problem::former_key;
-use roundel_base::health::{Alert, Severity, Subject};
-use roundel_base::health::{Board, Reader};
-use roundel_base::health::{Disk, Problem};
-use roundel_base::health::{Wording, sentences};
 
 /// The verdicts, of which the last two are the names of the severities.
 pub(crate) const VERDICTS: [&str; 3] = ["healthy", "degraded", "needs_you"];
@@ -194,40 +194,39 @@ impl Report {
     }
 
     /// Returns the result of `get_health`.
-    pub fn to_json(&self) -> Value {
+    pub fn view(&self) -> HealthView {
         let members = self.overview.members.iter().map(|it| it.id);
         let ids = members.chain(self.room.awaited().iter().map(|it| it.0));
-        let rows = self.entries.iter().map(|entry| {
+        let alerts = self.entries.iter().map(|entry| {
             let (it, wording) = (&entry.alert, &entry.alert.wording);
-            let mut row = json!({"code": it.code, "kind": it.kind, "subject": it.subject,
-                "severity": VERDICTS[it.severity as usize], "action": it.action,
-                "headline": wording.headline, "advice": wording.advice,
-                "explanation": wording.details, "text": wording.text()});
-            if let Some(index) = self.root_cause(entry) {
-                row["cause"] = index.into();
+            AlertView {
+                action: json!(it.action),
+                advice: wording.advice.to_string(),
+                cause: self.root_cause(entry),
+                code: it.code.to_string(),
+                details: it.data.clone(),
+                explanation: wording.details.to_string(),
+                headline: wording.headline.to_string(),
+                hidden: it.subject == Subject::Hidden,
+                kind: json!(it.kind),
+                node: match &it.subject {
+                    Subject::Board(board) => Some(json!(ids.clone().find(|it| board.is(it)))),
+                    _ => None,
+                },
+                severity: VERDICTS[it.severity as usize].into(),
+                subject: json!(it.subject),
+                text: wording.text(),
             }
-            if let Some(data) = &it.data {
-                row["details"] = data.clone();
-            }
-            match &it.subject {
-                Subject::Hidden => row["hidden"] = true.into(),
-                Subject::Board(board) => row["node"] = json!(ids.clone().find(|it| board.is(it))),
-                _ => {}
-            }
-            row
         });
-        let texts = self.entries.iter().map(|it| it.alert.wording.text());
-        let mut result = json!({"verdict": VERDICTS[self.verdict()],
-            "problems": Value::from_iter(texts), "alerts": Value::from_iter(rows),
-            "note": self.note(),
-            "room_mib": self.room_mib()});
-        if let Some(replicas) = self.room.file_replicas() {
-            result["file_replicas"] = replicas.into();
+        HealthView {
+            alerts: alerts.collect(),
+            file_replicas: self.room.file_replicas(),
+            kept_apart: self.is_kept_apart,
+            note: self.note().map(Into::into),
+            problems: Vec::from_iter(self.entries.iter().map(|it| it.alert.wording.text())),
+            room_mib: self.room_mib(),
+            verdict: VERDICTS[self.verdict()].into(),
         }
-        if self.is_kept_apart {
-            result["kept_apart"] = true.into();
-        }
-        result
     }
 }
 

@@ -6,6 +6,7 @@
 //!
 //! Source: RFC 9110 §8.8.3, §13.1.1, §13.1.2; RFC 8288 (Link).
 
+use crate::method::bucket;
 use roundel_base::call::{Call, CallError, Consistency, PageRequest, Reply, StrongCall};
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
@@ -19,9 +20,9 @@ use super::guard::check_encoding;
 use crate::call::ExecuteError;
 use crate::context::CallContext;
 use crate::exchange::{Answer, Fields, Request};
-use crate::method::{
-    check_value_size, mutate, page_result, replacement, type_name, unexpected_reply,
-};
+use crate::method::merge::{mutate, replacement};
+use crate::method::result::type_name;
+use crate::method::{check_value_size, encode_result, unexpected_reply};
 use crate::principal::{Principal, Refusal};
 use crate::{Failure, Service};
 
@@ -58,12 +59,10 @@ impl Service {
         let page = page_request(query)?;
         let (prefix, limit) = (form::encode(&page.prefix), page.limit);
         let reply = self.call_as(context, Call::ScanItems(page)).await?;
-        let text = String::from(Box::<str>::from(page_result(&reply, true)?));
+        let page = bucket::page(reply)?;
+        let text = String::from(Box::<str>::from(encode_result(&page)?));
         let answer = as_data(Answer::json(200, text));
-        let Reply::Page {
-            next: Some(next), ..
-        } = reply
-        else {
+        let Some(next) = page.next else {
             return Ok(answer);
         };
         let next = form::encode(next.as_str());

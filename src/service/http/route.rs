@@ -318,7 +318,7 @@ impl Service {
         };
         if let Ok(Message::Single(Ok(request))) = Message::parse(query.request.as_bytes())
             && let Some(callee) = self.resolve(&request.method)
-            && !callee.reads()
+            && !callee.allows_get()
         {
             return self.not_allowed("POST, PUT");
         }

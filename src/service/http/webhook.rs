@@ -17,7 +17,7 @@ use super::guard::check_encoding;
 use super::kv::key_of;
 use crate::context::CallContext;
 use crate::exchange::{Answer, Fields, Request, Transport};
-use crate::method::{count, mutate};
+use crate::method::merge::{count, mutate};
 use crate::principal::{Refusal, is_local, refuse};
 use crate::program::{HookTarget, params_of};
 use crate::{Failure, Service};

@@ -3,20 +3,22 @@
 //! The daemon is unprivileged. Root's scripts (`board/common/root/lib/roundel`) publish the state
 //! and carry out the requests, each of which they check again.
 
-mod software;
+pub(crate) mod software;
 mod storage;
 
 use std::io;
 
+use schemars::JsonSchema;
 use serde::Serialize;
+
+use roundel_base::id::Id;
+use roundel_base::problem::StartupProblem;
+
+use crate::Environment;
 
 pub use software::Software;
 pub use storage::Storage;
 pub(crate) use storage::TaskState;
-
-use crate::Environment;
-use roundel_base::id::Id;
-use roundel_base::problem::StartupProblem;
 
 /// The interface to root's scripts. No method waits for a disk or for a script.
 pub trait Machine: Send + Sync {
@@ -94,7 +96,7 @@ impl Request<'_> {
 }
 
 /// The result of `get_machine`.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Report {
     /// The model's name in the device tree.

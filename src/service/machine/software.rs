@@ -1,6 +1,7 @@
 //! The age of an SD card's software. An update renews the program, but only a new card the kernel.
 
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::text::counted;
 use roundel_base::time::WallTime;
@@ -8,6 +9,15 @@ use roundel_base::time::WallTime;
 const DAY_MS: u64 = 86_400_000;
 /// A card is old after this many days.
 const KERNEL_DAYS_MAX: u64 = 365;
+
+/// The age of the software, as `get_machine` shows it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SoftwareState {
+    pub age: String,
+    pub has_update_key: bool,
+    pub is_old: bool,
+}
 
 /// The software on the SD card.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +32,7 @@ pub struct Software {
 
 impl Software {
     /// Returns the member `software` of `get_machine`.
-    pub(crate) fn to_json(&self, now: WallTime) -> Value {
+    pub(crate) fn state(&self, now: WallTime) -> SoftwareState {
         let last = self
             .kernel_version
             .rsplit('(')
@@ -43,8 +53,11 @@ impl Software {
                           at a time, and keep the old card until the ring is healthy";
             sentences.push(advice.into());
         }
-        json!({"age": sentences.join(". "), "is_old": is_old,
-            "has_update_key": self.has_update_key})
+        SoftwareState {
+            age: sentences.join(". "),
+            has_update_key: self.has_update_key,
+            is_old,
+        }
     }
 }
 

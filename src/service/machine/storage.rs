@@ -1,9 +1,10 @@
 //! The list of a board's disks, in the form in which root publishes it and clients get it.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The disks, as `medium-inventory.sh` lists them.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Storage {
     pub(crate) disks: Vec<Disk>,
     /// The running or the last change of the disks since the boot.
@@ -33,7 +34,7 @@ impl Storage {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Disk {
     /// Differs for each boot and each time that a disk is plugged in.
     pub(crate) id: String,
@@ -48,7 +49,7 @@ pub(crate) struct Disk {
 }
 
 /// A partition, or a file system on the whole disk.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 struct Volume {
     /// The type of its file system; empty if that is unknown.
     kind: String,
@@ -57,7 +58,7 @@ struct Volume {
 }
 
 /// A store that this board does not use, such as that of its previous SD card.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct OldStore {
     pub(crate) id: String,
     pub(crate) bytes: u64,
@@ -78,13 +79,13 @@ impl OldStore {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Task {
     pub(crate) state: TaskState,
     pub(crate) text: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum TaskState {
     Running,

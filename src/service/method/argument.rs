@@ -1,437 +1,293 @@
-//! The arguments of one request, matched against its method's parameters.
-//!
-//! Unknown, missing, repeated and misplaced arguments are refused by name; the accessors parse the
-//! values. Null means an omitted argument, except for the `value` of a put, which is read with
-//! [`Args::raw`].
+//! The types of arguments, and the errors that name their parameter.
 
 use std::borrow::Cow;
 use std::fmt::Display;
+use std::ops::RangeInclusive;
 
 use base64::Engine;
 use bytes::Bytes;
+use serde_json::value::RawValue;
 
-use crate::Failure;
-use crate::address::Address;
 use roundel_base::call::Consistency;
 use roundel_base::code::JoinCode;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
-use roundel_base::item::Key;
+use roundel_base::item::{Key, Value};
 use roundel_base::limit;
 use roundel_base::object::BucketName;
+use roundel_base::site::SiteName;
 use roundel_base::strong::is_strong;
 use roundel_base::strong::request::Revision;
-use roundel_wire::jsonrpc::{Code, Fault, Json, Message, Params, Request, nearest};
+use roundel_wire::jsonrpc::{Code, Json};
 
-use super::{Method, Param, Takes};
+use super::Outcome;
+use crate::Failure;
+use crate::address::Address;
 
-/// Parameters that are refused as unsupported, rather than unknown, by a method that lacks them.
-const NOT_SUPPORTED: [&str; 1] = ["expect"];
 /// The largest revision: the largest integer that every JSON parser represents exactly.
 const REVISION_MAX: u64 = (1 << 53) - 1;
+const ANY: &str = "string number boolean array object null";
 
-/// The parameters of a request that are kept in parsed form: more than any built-in method takes,
-/// so that binding still refuses a longer list. Scripts and other boards receive the whole text.
-pub(crate) const PARSED_PARAMS_MAX: usize = 64;
+/// The type of a field of [`Params`](super::Params).
+pub trait Argument: Sized {
+    /// Its types in JSON Schema, separated by spaces.
+    const TYPES: &'static str = "string";
+    /// Whether a request must have the argument.
+    const IS_REQUIRED: bool = true;
 
-/// Parses a document into the form that is kept while it runs.
-pub fn parse_message(body: &[u8]) -> Result<Message<'_>, Fault> {
-    let mut message = Message::parse(body)?;
-    let requests = match &mut message {
-        Message::Single(request) => std::slice::from_mut(request),
-        Message::Batch(requests) => requests,
-    };
-    for request in requests.iter_mut().flatten() {
-        trim_params(&mut request.params);
-    }
-    Ok(message)
+    /// Parses the argument of the parameter `name`. `value` is `None` if it was omitted.
+    ///
+    /// # Errors
+    /// -32602 that names the parameter, or -32005 for a value past its limit.
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self>;
 }
 
-/// Drops the parameters beyond [`PARSED_PARAMS_MAX`]. A long list of short ones takes eight times
-/// the memory of its text.
-pub(crate) fn trim_params(params: &mut Params<'_>) {
-    fn trim<T>(list: &mut Vec<T>) {
-        list.truncate(PARSED_PARAMS_MAX);
-        list.shrink_to(PARSED_PARAMS_MAX);
-    }
-    match params {
-        Params::Named(members) => trim(members),
-        Params::Positional(elements) => trim(elements),
-        Params::None | Params::Bare(_) => {}
+/// An argument that may be omitted or null.
+impl<T: Argument> Argument for Option<T> {
+    const TYPES: &'static str = T::TYPES;
+    const IS_REQUIRED: bool = false;
+
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        given(value).map(|_| T::read(name, value)).transpose()
     }
 }
 
-/// The parameter that [`Args::key_required`] reads in the methods on one key.
-pub(super) const KEY: Param = Param::required("key", "text of 1 to 1,024 bytes");
-/// The parameter that [`Args::consistency`] reads.
-pub(super) const CONSISTENCY: Param =
-    Param::optional("consistency", "\"one\", \"quorum\" or \"all\"");
+/// An argument that must be given, although its type has a default.
+pub struct Required<T>(pub T);
 
-/// The arguments of a request.
-pub struct Args<'a> {
-    params: &'static [Param],
-    values: Vec<Option<Json<'a>>>,
-    text: Option<Json<'a>>,
+impl<T: Argument> Argument for Required<T> {
+    const TYPES: &'static str = T::TYPES;
+
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        T::read(name, Some(required(name, value)?)).map(Required)
+    }
 }
 
-impl<'a> Args<'a> {
-    /// Matches the request's params against the method's parameters.
-    ///
-    /// # Errors
-    /// -32602 that names the argument.
-    pub fn bind(method: &Method, request: &Request<'a>) -> Result<Self, Failure> {
-        let Takes::Params(params) = method.takes else {
-            return Ok(Args {
-                params: &[],
-                values: Vec::new(),
-                text: request.params_text,
-            });
-        };
-        let mut values = vec![None; params.len()];
-        match &request.params {
-            Params::None => {}
-            Params::Bare(_) => {
-                return Err(Failure::new(
-                    Code::InvalidRequest,
-                    "params must be an object or an array; leave it out when there are none",
-                ));
+/// A flag, which is false by default.
+impl Argument for bool {
+    const TYPES: &'static str = "boolean";
+    const IS_REQUIRED: bool = false;
+
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        let flag = given(value).map_or(Some(false), |it| it.as_bool());
+        flag.ok_or_else(|| must_be(name, "true or false"))
+    }
+}
+
+impl Argument for u64 {
+    const TYPES: &'static str = "integer";
+
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        number(name, required(name, value)?, 0..=u64::MAX)
+    }
+}
+
+impl Argument for u32 {
+    const TYPES: &'static str = "integer";
+
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        number(name, required(name, value)?, 0..=u32::MAX.into()).map(|it| it as u32)
+    }
+}
+
+/// A revision or a lease.
+impl Argument for Revision {
+    const TYPES: &'static str = "integer";
+
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        number(name, required(name, value)?, 0..=REVISION_MAX).map(Revision)
+    }
+}
+
+/// Seconds whose range a constructor in `base/strong/bounds` checks. Any value other than a whole
+/// number becomes `u64::MAX`, so that it is refused with the same message.
+pub struct Seconds(pub Option<u64>);
+
+impl Argument for Seconds {
+    const TYPES: &'static str = "integer";
+    const IS_REQUIRED: bool = false;
+
+    fn read(_: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        Ok(Seconds(
+            given(value).map(|it| it.as_u64().unwrap_or(u64::MAX)),
+        ))
+    }
+}
+
+impl Argument for String {
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        text(name, value).map(Cow::into_owned)
+    }
+}
+
+impl Argument for Vec<String> {
+    const TYPES: &'static str = "array";
+
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        serde_json::from_str(value.unwrap_or(Json::NULL).text())
+            .map_err(|_| must_be(name, "an array of texts; write it like [\"a\", \"7\"]"))
+    }
+}
+
+/// Bytes in base64.
+impl Argument for Bytes {
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        let bytes = base64::engine::general_purpose::STANDARD.decode(text(name, value)?.as_bytes());
+        let expected = "base64 with padding (RFC 4648 §4); check its encoding";
+        bytes.map(Bytes::from).map_err(|_| must_be(name, expected))
+    }
+}
+
+impl Argument for Key {
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        let text = text(name, value)?;
+        Key::new(&text).map_err(|error| {
+            let reason = format!("parameter '{name}': {error}; choose another key");
+            match text.is_empty() {
+                true => Failure::params(reason),
+                false => Failure::new(Code::TooLarge, reason),
             }
-            Params::Positional(elements) if elements.len() > params.len() => {
-                return Err(Failure::params(format!(
-                    "too many parameters for {}: it takes at most {} and got {}{}; leave the \
-                     rest out",
-                    method.name,
-                    params.len(),
-                    elements.len(),
-                    if elements.len() == PARSED_PARAMS_MAX {
-                        " or more"
-                    } else {
-                        ""
-                    }
-                )));
-            }
-            Params::Positional(elements) => {
-                for (value, element) in values.iter_mut().zip(elements) {
-                    *value = Some(*element);
-                }
-            }
-            Params::Named(members) => {
-                for (name, value) in members {
-                    let index = params.iter().position(|param| param.name == name);
-                    values[index.ok_or_else(|| unknown_parameter(method, params, name))?] =
-                        Some(*value);
-                }
-            }
-        }
-        for (param, value) in params.iter().zip(&values) {
-            if param.required && value.is_none() {
-                return Err(Failure::params(format!(
-                    "{} needs parameter '{}': {}; add it",
-                    method.name, param.name, param.kind
-                )));
-            }
-        }
-        Ok(Args {
-            params,
-            values,
-            text: request.params_text,
         })
     }
+}
 
-    /// Matches the members of an object against a method's parameters.
-    ///
-    /// # Errors
-    /// -32602 that names the argument.
-    pub(crate) fn of(method: &Method, object: Json<'a>) -> Result<Self, Failure> {
-        let members = object.members();
-        let members = members.ok_or_else(|| Failure::params("it must be an object; use {…}"))?;
-        let request = Request {
-            params: Params::Named(members),
-            params_text: Some(object),
-            ..Request::default()
-        };
-        Args::bind(method, &request)
-    }
+/// The beginning of keys, which is empty by default.
+#[derive(Default)]
+pub struct Prefix(pub String);
 
-    /// Returns the params as they were sent.
-    pub fn text(&self) -> Option<Json<'a>> {
-        self.text
-    }
+impl Argument for Prefix {
+    const IS_REQUIRED: bool = false;
 
-    /// Returns an argument as it was sent, including null.
-    ///
-    /// # Panics
-    /// When the method does not declare a parameter of that name.
-    pub fn raw(&self, name: &str) -> Option<Json<'a>> {
-        let index = self
-            .params
-            .iter()
-            .position(|param| param.name == name)
-            .expect("a method reads only the parameters it declares");
-        self.values[index]
-    }
-
-    /// Returns a string argument.
-    ///
-    /// # Errors
-    /// -32602 when it is something else.
-    pub fn text_of(&self, name: &str) -> Result<Option<Cow<'a, str>>, Failure> {
-        match self.raw(name).filter(|value| !value.is_null()) {
-            None => Ok(None),
-            Some(value) => value.as_string().map(Some).ok_or_else(|| {
-                Failure::params(format!(
-                    "parameter '{name}' must be a string; put it in quotes"
-                ))
-            }),
-        }
-    }
-
-    /// Returns a boolean parameter, or `None` if it is absent.
-    pub fn switch(&self, name: &str) -> Result<Option<bool>, Failure> {
-        let given = self.raw(name).filter(|it| !it.is_null());
-        given.map(|_| flag(self, name)).transpose()
-    }
-
-    /// Returns whether the method has a parameter `triggers` and the argument is false.
-    ///
-    /// # Errors
-    /// -32602 when it is not a boolean.
-    pub(crate) fn skips_triggers(&self) -> Result<bool, Failure> {
-        let index = self.params.iter().rposition(|it| it.name == "triggers");
-        let value = index.and_then(|index| self.values[index]);
-        match value
-            .filter(|value| !value.is_null())
-            .map(|value| value.as_bool())
-        {
-            None => Ok(false),
-            Some(Some(fires)) => Ok(!fires),
-            Some(None) => Err(Failure::params(
-                "parameter 'triggers' must be true or false",
-            )),
-        }
-    }
-
-    /// Returns a required string argument.
-    ///
-    /// # Errors
-    /// As [`Args::text_of`]; -32602 when it is null.
-    pub fn text_required(&self, name: &str) -> Result<Cow<'a, str>, Failure> {
-        self.text_of(name)?.ok_or_else(|| null_argument(name))
-    }
-
-    /// Returns a key argument.
-    ///
-    /// # Errors
-    /// -32602 if it is not a string or is empty, -32005 if it is too long.
-    pub fn key(&self, name: &str) -> Result<Option<Key>, Failure> {
-        let Some(text) = self.text_of(name)? else {
-            return Ok(None);
-        };
-        Key::new(&text).map(Some).map_err(|error| {
-            let code = if text.is_empty() {
-                Code::InvalidParams
-            } else {
-                Code::TooLarge
-            };
-            Failure::new(
-                code,
-                format!("parameter '{name}': {error}; choose another key"),
-            )
-        })
-    }
-
-    /// Returns a required key argument.
-    ///
-    /// # Errors
-    /// As [`Args::key`]; -32602 when it is null.
-    pub fn key_required(&self, name: &str) -> Result<Key, Failure> {
-        self.key(name)?.ok_or_else(|| null_argument(name))
-    }
-
-    /// Returns an argument that names a bucket.
-    ///
-    /// # Errors
-    /// -32602 when it is something else.
-    pub fn bucket(&self, name: &str) -> Result<Option<BucketName>, Failure> {
-        let bucket = self.text_of(name)?.map(|text| BucketName::new(&text));
-        let refuse = |error| Failure::params(format!("parameter '{name}': {error}"));
-        bucket.transpose().map_err(refuse)
-    }
-
-    /// Returns a required argument that names a bucket.
-    ///
-    /// # Errors
-    /// As [`Args::bucket`]; -32602 when it is null.
-    pub(crate) fn bucket_required(&self, name: &str) -> Result<BucketName, Failure> {
-        self.bucket(name)?.ok_or_else(|| null_argument(name))
-    }
-
-    /// Returns an id argument.
-    ///
-    /// # Errors
-    /// -32602 when it is something else.
-    pub fn id(&self, name: &str) -> Result<Option<Id>, Failure> {
-        let Some(text) = self.text_of(name)? else {
-            return Ok(None);
-        };
-        text.parse().map(Some).map_err(|error| {
-            Failure::params(format!(
-                "parameter '{name}': {error}; list ids with `roundel nodes --json`"
-            ))
-        })
-    }
-
-    /// Returns a required id argument.
-    ///
-    /// # Errors
-    /// As [`Args::id`]; -32602 when it is null.
-    pub fn id_required(&self, name: &str) -> Result<Id, Failure> {
-        self.id(name)?.ok_or_else(|| null_argument(name))
-    }
-
-    /// Returns a required one-time join code.
-    ///
-    /// # Errors
-    /// -32602 when it is something else.
-    pub fn join_code(&self, name: &str) -> Result<JoinCode, Failure> {
-        let text = self.text_required(name)?;
-        let code = text.parse::<JoinCode>();
-        code.map_err(|error| Failure::params(format!("parameter '{name}': {error}")))
-    }
-
-    /// Returns a required numeric address.
-    ///
-    /// # Errors
-    /// -32602 when it is something else.
-    pub fn address(&self, name: &str) -> Result<SocketAddr, Failure> {
-        let text = self.text_required(name)?;
-        Address::parse(&text)
-            .map(|address| address.endpoint)
-            .ok_or_else(|| {
-                Failure::params(format!(
-                    "parameter '{name}' must be a numeric address and port like 192.168.1.7:38400"
-                ))
-            })
-    }
-
-    /// Returns an integer argument in `min..=max`.
-    ///
-    /// # Errors
-    /// -32602 when it is something else.
-    pub fn number<N: TryFrom<u64> + PartialOrd + Display + Copy>(
-        &self,
-        name: &str,
-        min: N,
-        max: N,
-    ) -> Result<Option<N>, Failure> {
-        let Some(value) = self.raw(name).filter(|value| !value.is_null()) else {
-            return Ok(None);
-        };
-        value
-            .as_u64()
-            .and_then(|number| N::try_from(number).ok())
-            .filter(|number| (min..=max).contains(number))
-            .map(Some)
-            .ok_or_else(|| {
-                Failure::params(format!(
-                    "parameter '{name}' must be a whole number from {min} to {max}"
-                ))
-            })
-    }
-
-    /// Returns the bytes of a base64 argument.
-    ///
-    /// # Errors
-    /// -32602 when it is something else.
-    pub fn base64(&self, name: &str) -> Result<Option<Bytes>, Failure> {
-        let Some(text) = self.text_of(name)? else {
-            return Ok(None);
-        };
-        let bytes = base64::engine::general_purpose::STANDARD.decode(text.as_bytes());
-        bytes.map(|bytes| Some(bytes.into())).map_err(|_| {
-            Failure::params(format!(
-                "parameter '{name}' must be base64 with padding (RFC 4648 §4); check its encoding"
-            ))
-        })
-    }
-
-    /// Returns the consistency level: how many replicas must respond.
-    ///
-    /// # Errors
-    /// -32602 if it is not "one", "quorum" or "all". Strong keys also accept "strong", which is the
-    /// level of all their operations except a read with "one".
-    pub fn consistency(&self, key: &Key) -> Result<Consistency, Failure> {
-        match self.text_of("consistency")?.as_deref() {
-            None | Some("quorum") => Ok(Consistency::Quorum),
-            Some("one") => Ok(Consistency::One),
-            Some("all") => Ok(Consistency::All),
-            Some("strong") if is_strong(key) => Ok(Consistency::Quorum),
-            Some("strong") => Err(Failure::params(
-                "consistency \"strong\" applies only to keys that begin with strong/; rename the \
-                 key, or use \"quorum\" or \"all\"",
-            )),
-            Some(_) => Err(Failure::params(
-                "consistency must be \"one\", \"quorum\" or \"all\"; leave it out for \"quorum\"",
-            )),
-        }
-    }
-
-    /// Returns the key prefix; empty if it is omitted.
-    ///
-    /// # Errors
-    /// -32602 if it is not a string, -32005 if it is longer than any key.
-    pub fn prefix(&self) -> Result<String, Failure> {
-        let prefix = self.text_of("prefix")?.unwrap_or_default();
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        let prefix = Option::<String>::read(name, value)?.unwrap_or_default();
         if prefix.len() > limit::KEY_BYTES_MAX {
-            return Err(Failure::new(
-                Code::TooLarge,
-                "parameter 'prefix' is longer than any key can be; shorten it",
-            ));
+            let reason = format!("parameter '{name}' is longer than any key can be; shorten it");
+            return Err(Failure::new(Code::TooLarge, reason));
         }
-        Ok(prefix.into_owned())
+        Ok(Prefix(prefix))
     }
 }
 
-/// Returns a revision or lease argument.
-pub(super) fn revision(args: &Args<'_>, name: &str) -> Result<Option<Revision>, Failure> {
-    let number = args.number(name, 0, REVISION_MAX)?;
-    Ok(number.map(Revision))
-}
-
-fn null_argument(name: &str) -> Failure {
-    Failure::params(format!("parameter '{name}' is null; give it a value"))
-}
-
-fn unknown_parameter(method: &Method, params: &[Param], name: &str) -> Failure {
-    let shown: String = name.chars().take(64).collect();
-    if NOT_SUPPORTED.contains(&name) {
-        return Failure::params(format!(
-            "parameter '{shown}' is not supported by this version; leave it out"
-        ));
+impl Argument for Id {
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        let advise = |error| format!("{error}; list ids with `roundel nodes --json`");
+        (text(name, value)?.parse()).map_err(|error| invalid(name, advise(error)))
     }
-    let names = || params.iter().map(|param| param.name);
-    let hint = match nearest(name, names()) {
-        Some(known) => format!("did you mean '{known}'?"),
-        None if params.is_empty() => "leave it out".to_owned(),
-        None => format!("it takes {}", names().collect::<Vec<_>>().join(", ")),
-    };
-    Failure::params(format!(
-        "{} has no parameter '{shown}'; {hint}",
-        method.name
-    ))
 }
 
-/// Reads a number of seconds whose range a constructor in `base/strong/bounds` checks. Any value
-/// other than a whole number becomes `u64::MAX`, so that it is refused with the same message.
-pub fn seconds(args: &Args<'_>, name: &str) -> Option<u64> {
-    let value = args.raw(name).filter(|value| !value.is_null())?;
-    Some(value.as_u64().unwrap_or(u64::MAX))
+impl Argument for BucketName {
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        BucketName::new(&text(name, value)?).map_err(|error| invalid(name, error))
+    }
 }
 
-pub fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
-    let value = args.raw(name).filter(|value| !value.is_null());
-    let read = value.map(|value| value.as_bool().ok_or(()));
-    read.transpose()
-        .map(Option::unwrap_or_default)
-        .map_err(|()| Failure::params(format!("parameter '{name}' must be true or false")))
+impl Argument for SiteName {
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        SiteName::new(&text(name, value)?).map_err(|error| invalid(name, error))
+    }
+}
+
+impl Argument for JoinCode {
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        (text(name, value)?.parse()).map_err(|error| invalid(name, error))
+    }
+}
+
+impl Argument for SocketAddr {
+    fn read(name: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        let address = Address::parse(&text(name, value)?).map(|it| it.endpoint);
+        address.ok_or_else(|| must_be(name, "a numeric address and port like 192.168.1.7:38400"))
+    }
+}
+
+/// Any JSON, which the function parses. It is optional, and keeps a null.
+#[derive(Clone, Default)]
+pub struct Raw(pub Option<Box<RawValue>>);
+
+impl Raw {
+    /// Returns the argument as it was sent, including null.
+    pub fn json(&self) -> Option<Json<'_>> {
+        self.0.as_deref().map(Json::from_raw)
+    }
+
+    /// Returns the argument, unless it is omitted or null.
+    pub fn given(&self) -> Option<Json<'_>> {
+        given(self.json())
+    }
+}
+
+impl Argument for Raw {
+    const TYPES: &'static str = ANY;
+    const IS_REQUIRED: bool = false;
+
+    fn read(_: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        Ok(Raw(value.map(Json::to_raw)))
+    }
+}
+
+/// Any JSON, including null, as the value of a key. It is optional.
+pub struct StoredValue(pub Option<Value>);
+
+impl Argument for StoredValue {
+    const TYPES: &'static str = ANY;
+    const IS_REQUIRED: bool = false;
+
+    fn read(_: &str, value: Option<Json<'_>>) -> Outcome<Self> {
+        let stored = |it: Json<'_>| Value::Json(Bytes::copy_from_slice(it.text().as_bytes()));
+        Ok(StoredValue(value.map(stored)))
+    }
+}
+
+/// Checks that an argument, if it is given, is a whole number in a range.
+///
+/// # Errors
+/// -32602 that names the parameter.
+pub fn check_range(name: &str, value: Option<Json<'_>>, range: RangeInclusive<u64>) -> Outcome<()> {
+    given(value).map_or(Ok(()), |it| number(name, it, range).map(drop))
+}
+
+fn number(name: &str, value: Json<'_>, range: RangeInclusive<u64>) -> Outcome<u64> {
+    let (min, max) = (range.start(), range.end());
+    let number = value.as_u64().filter(|it| range.contains(it));
+    number.ok_or_else(|| must_be(name, &format!("a whole number from {min} to {max}")))
+}
+
+fn text<'a>(name: &str, value: Option<Json<'a>>) -> Outcome<Cow<'a, str>> {
+    let text = required(name, value)?.as_string();
+    text.ok_or_else(|| must_be(name, "a string; put it in quotes"))
+}
+
+fn given(value: Option<Json<'_>>) -> Option<Json<'_>> {
+    value.filter(|it| !it.is_null())
+}
+
+fn required<'a>(name: &str, value: Option<Json<'a>>) -> Outcome<Json<'a>> {
+    let reason = || format!("parameter '{name}' is null; give it a value");
+    given(value).ok_or_else(|| Failure::params(reason()))
+}
+
+fn must_be(name: &str, expected: &str) -> Failure {
+    Failure::params(format!("parameter '{name}' must be {expected}"))
+}
+
+fn invalid(name: &str, error: impl Display) -> Failure {
+    Failure::params(format!("parameter '{name}': {error}"))
+}
+
+/// Parses the parameter `consistency`: how many replicas must respond. Strong keys also accept
+/// "strong", which is the level of all their operations except a read with "one".
+pub(super) fn consistency(word: Option<String>, key: &Key) -> Outcome<Consistency> {
+    match word.as_deref() {
+        None | Some("quorum") => Ok(Consistency::Quorum),
+        Some("one") => Ok(Consistency::One),
+        Some("all") => Ok(Consistency::All),
+        Some("strong") if is_strong(key) => Ok(Consistency::Quorum),
+        Some("strong") => Err(Failure::params(
+            "consistency \"strong\" applies only to keys that begin with strong/; rename the \
+                 key, or use \"quorum\" or \"all\"",
+        )),
+        Some(_) => Err(Failure::params(
+            "consistency must be \"one\", \"quorum\" or \"all\"; leave it out for \"quorum\"",
+        )),
+    }
 }

@@ -3,153 +3,286 @@
 //! `proto/replication` defines the semantics of the operations and their quorums.
 
 use bytes::Bytes;
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
-use crate::{Environment, Failure};
-use roundel_base::call::{Call, PageRequest, Reply};
+use roundel_base::call::{Call, PageRequest, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
+use roundel_base::strong::request::{LeaseBinding, Revision, Step};
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
-use super::argument::{Args, CONSISTENCY, KEY};
-use super::shape::{Content, CoverageRow, ItemRow, items, json, type_name, unexpected_reply};
-use super::{Method, Outcome, Param, Run, Scope, Takes, merge, strong};
+use super::argument::consistency;
+use super::result::{content, is_default, present, type_name};
+use super::{
+    CallOptions, Calls, Outcome, Prefix, Raw, Seconds, StoredValue, merge, strong, unexpected_reply,
+};
+use crate::context::CallContext;
+use crate::{Environment, Failure, methods, params};
 
-const PAGE: &[Param] = &[
-    Param::optional("prefix", "text"),
-    Param::optional("limit", "1 to 1,000"),
-    Param::optional("after", "a key"),
-];
+methods! {
+    /// Stores a value under a key, and waits until the requested number of replicas is on disk.
+    put: Write, Board, Changes, Plain;
+    /// Reads the value under a key.
+    get: Read, Board, Reads, Plain;
+    /// Removes a key and reports whether it had a value.
+    remove: Write, Board, Changes, Plain;
+    /// Lists one page of the items stored on this board, in key order.
+    list_items: Read, Board, Reads, Plain;
+    /// Lists one page of the items in the whole ring, in key order.
+    scan_items: Read, Board, Reads, Plain;
+}
 
-/// The key-value methods.
-pub(super) const METHODS: &[Method] = &[
-    Method {
-        name: "put",
-        aliases: &[],
-        reads: false,
-        scope: Scope::Write,
-        takes: Takes::Params(&[
-            KEY,
-            Param::optional("value", "any JSON"),
-            CONSISTENCY,
-            Param::optional("value_base64", "bytes in base64, instead of value"),
-            strong::EXPECT,
-            strong::TTL,
-            strong::LEASE,
-            strong::HELD,
-            Param::optional(
-                "triggers",
-                "false: do not fire triggers; requires the scope admin",
-            ),
-            Param::optional(
-                "type",
-                "\"pncounter\", \"orset\" or \"lwwmap\": store a merged value",
-            ),
-        ]),
-        result: "{key, node, version, acks, hinted, degraded}",
-        doc: "Stores a value under a key, and waits until the requested number of replicas is on \
-             disk.",
-        run: Run::Board {
-            call: |args| {
-                let (key, value) = (args.key_required("key")?, value(args)?);
-                let consistency = args.consistency(&key)?;
-                args.skips_triggers()?;
-                let strong = strong::put(args, &key, &value)?;
-                if let Some(name) = args.text_of("type")? {
-                    return merge::mutate(key, merge::replacement(&name, value)?, consistency);
-                }
-                Ok(strong.unwrap_or(Call::Put {
-                    key,
-                    value,
-                    consistency,
-                }))
-            },
-            result: |env, args, reply| write_result(env, args, reply, false),
+params! {
+    /// A put.
+    struct Put {
+        /// text of 1 to 1,024 bytes
+        key: Key,
+        /// any JSON
+        value: StoredValue,
+        /// "one", "quorum" or "all"
+        consistency: Option<String>,
+        /// bytes in base64, instead of value
+        value_base64: Option<Bytes>,
+        /// strong keys only: the expected current version, or null if the key must not exist
+        expect: Raw as "string null",
+        /// strong keys only: remove the key after this many seconds
+        ttl_s: Seconds,
+        /// strong keys only: remove the key when this lease ends
+        lease: Option<Revision>,
+        /// strong keys only: succeed only while this lease is valid
+        held: Option<Revision>,
+        /// false: do not fire triggers; requires the scope admin
+        triggers: Option<bool>,
+        /// "pncounter", "orset" or "lwwmap": store a merged value
+        r#type: Option<String>,
+    }
+}
+
+params! {
+    /// A read of one key.
+    struct Get {
+        /// text of 1 to 1,024 bytes
+        key: Key,
+        /// "one", "quorum" or "all"
+        consistency: Option<String>,
+    }
+}
+
+params! {
+    /// A removal.
+    struct Remove {
+        /// text of 1 to 1,024 bytes
+        key: Key,
+        /// "one", "quorum" or "all"
+        consistency: Option<String>,
+        /// strong keys only: the expected current version, or null if the key must not exist
+        expect: Raw as "string null",
+        /// strong keys only: succeed only while this lease is valid
+        held: Option<Revision>,
+    }
+}
+
+params! {
+    /// One page of keys.
+    struct Listing {
+        /// text
+        prefix: Prefix,
+        /// 1 to 1,000
+        limit: Option<u64> = 1..=limit::PAGE_ITEMS_MAX as u64,
+        /// a key
+        after: Option<Key>,
+    }
+}
+
+/// The result of `put` and `remove`.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Written {
+    #[schemars(with = "String")]
+    pub key: Key,
+    /// The key's primary.
+    #[schemars(with = "String")]
+    pub node: Id,
+    /// For `remove`: whether the key had a value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed: Option<bool>,
+    #[schemars(with = "String")]
+    pub version: Version,
+    /// The replicas that have answered; for a write, those that have the value on disk.
+    pub acks: usize,
+    /// The boards that stand in for offline replicas.
+    pub hinted: usize,
+    /// Whether a replica was offline.
+    pub degraded: bool,
+}
+
+/// The result of `get`.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Found {
+    #[schemars(with = "String")]
+    pub key: Key,
+    /// The value exactly as it was stored, if it is JSON.
+    #[serde(
+        deserialize_with = "present",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub value: Option<Box<RawValue>>,
+    /// The value, if it is binary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_base64: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "type")]
+    pub kind: Option<String>,
+    #[schemars(with = "String")]
+    pub version: Version,
+    /// The replicas that have answered; for a write, those that have the value on disk.
+    pub acks: usize,
+    /// The boards that stand in for offline replicas.
+    pub hinted: usize,
+    /// Whether a replica was offline.
+    pub degraded: bool,
+}
+
+/// One page of items, in key order.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Page {
+    pub items: Vec<Item>,
+    /// The key after which the next page starts.
+    pub next: Option<String>,
+    /// For a scan: whether a board was offline, so that items may be missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub degraded: Option<bool>,
+}
+
+/// An item of a page.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Item {
+    #[schemars(with = "String")]
+    pub key: Key,
+    /// The value exactly as it was stored, if it is JSON.
+    #[serde(
+        deserialize_with = "present",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub value: Option<Box<RawValue>>,
+    /// The value, if it is binary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_base64: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "type")]
+    pub kind: Option<String>,
+    #[schemars(with = "String")]
+    pub version: Version,
+    /// The time to live of the item's lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_s: Option<u32>,
+    /// Whether the item is a lock or is bound to one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub locked: bool,
+}
+
+async fn put(calls: Calls<'_>, params: Put, context: &CallContext) -> Outcome<Written> {
+    let (key, value) = (params.key, value(params.value, params.value_base64)?);
+    let consistency = consistency(params.consistency, &key)?;
+    let conditions = strong::conditions(&key, &params.expect, params.held)?;
+    let binding = strong::binding(&key, params.ttl_s, params.lease)?;
+    let call = match params.r#type {
+        Some(name) => merge::mutate(key.clone(), merge::replacement(&name, value)?, consistency)?,
+        None if conditions.is_empty() && binding == LeaseBinding::Free => Call::Put {
+            key: key.clone(),
+            value,
+            consistency,
         },
-    },
-    Method {
-        name: "get",
-        aliases: &[],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(&[KEY, CONSISTENCY]),
-        result: "{key, value | value_base64, type?, version, acks, hinted, degraded}",
-        doc: "Reads the value under a key.",
-        run: Run::Board {
-            call: |args| {
-                let key = args.key_required("key")?;
-                let consistency = args.consistency(&key)?;
-                Ok(Call::Get { key, consistency })
-            },
-            result: get_result,
-        },
-    },
-    Method {
-        name: "remove",
-        aliases: &[],
-        reads: false,
-        scope: Scope::Write,
-        takes: Takes::Params(&[KEY, CONSISTENCY, strong::EXPECT, strong::HELD]),
-        result: "{key, node, removed, version, acks, hinted, degraded}",
-        doc: "Removes a key and reports whether it had a value.",
-        run: Run::Board {
-            call: |args| {
-                let key = args.key_required("key")?;
-                let consistency = args.consistency(&key)?;
-                let strong = strong::remove(args, &key)?;
-                Ok(strong.unwrap_or(Call::Remove { key, consistency }))
-            },
-            result: |env, args, reply| write_result(env, args, reply, true),
-        },
-    },
-    Method {
-        name: "list_items",
-        aliases: &["list-items"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(PAGE),
-        result: "{items: [{key, value | value_base64, type?, version}], next}",
-        doc: "Lists one page of the items stored on this board, in key order.",
-        run: Run::Board {
-            call: |args| page_request(args).map(Call::ListItems),
-            result: |_, _, reply| page_result(&reply, false),
-        },
-    },
-    Method {
-        name: "scan_items",
-        aliases: &["scan-items"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(PAGE),
-        result: "{items: [{key, value | value_base64, type?, version, ttl_s?, locked?}], next, \
-                 degraded}",
-        doc: "Lists one page of the items in the whole ring, in key order.",
-        run: Run::Board {
-            call: |args| page_request(args).map(Call::ScanItems),
-            result: |_, _, reply| page_result(&reply, true),
-        },
-    },
-];
+        None => Call::Strong(StrongCall::Write {
+            conditions,
+            step: Step::Put(key.clone(), value, binding),
+        }),
+    };
+    let options = CallOptions {
+        skips_triggers: params.triggers == Some(false),
+        watches_one_key: false,
+    };
+    let reply = calls.call_with(call, options, context).await?;
+    Ok(Written {
+        removed: None,
+        ..written(calls.env(), key, reply)?
+    })
+}
+
+async fn get(calls: Calls<'_>, params: Get, context: &CallContext) -> Outcome<Found> {
+    let consistency = consistency(params.consistency, &params.key)?;
+    let key = params.key.clone();
+    let Reply::Value {
+        value,
+        version,
+        coverage,
+    } = calls.call(Call::Get { key, consistency }, context).await?
+    else {
+        return Err(unexpected_reply());
+    };
+    let (value, value_base64) = content(&value)?;
+    Ok(Found {
+        key: params.key,
+        value,
+        value_base64,
+        kind: type_name(&version).map(Into::into),
+        version,
+        acks: coverage.acks,
+        hinted: coverage.hinted,
+        degraded: coverage.degraded,
+    })
+}
+
+async fn remove(calls: Calls<'_>, params: Remove, context: &CallContext) -> Outcome<Written> {
+    let key = params.key.clone();
+    let consistency = consistency(params.consistency, &key)?;
+    let conditions = strong::conditions(&key, &params.expect, params.held)?;
+    let call = match conditions.is_empty() {
+        true => Call::Remove { key, consistency },
+        false => Call::Strong(StrongCall::Write {
+            conditions,
+            step: Step::Remove(key),
+        }),
+    };
+    written(calls.env(), params.key, calls.call(call, context).await?)
+}
+
+async fn list_items(calls: Calls<'_>, params: Listing, context: &CallContext) -> Outcome<Page> {
+    let page = page(calls.call(Call::ListItems(params.into()), context).await?)?;
+    Ok(Page {
+        degraded: None,
+        ..page
+    })
+}
+
+async fn scan_items(calls: Calls<'_>, params: Listing, context: &CallContext) -> Outcome<Page> {
+    page(calls.call(Call::ScanItems(params.into()), context).await?)
+}
+
+impl From<Listing> for PageRequest {
+    fn from(params: Listing) -> Self {
+        PageRequest {
+            prefix: params.prefix.0,
+            after: params.after,
+            limit: params.limit.map_or(limit::PAGE_ITEMS_MAX, |it| it as usize),
+        }
+    }
+}
 
 /// Returns the value of a put, from exactly one of `value` and `value_base64`.
-pub fn value(args: &Args<'_>) -> Result<Value, Failure> {
-    let value = match (args.raw("value"), args.base64("value_base64")?) {
-        (Some(json), None) => Value::Json(Bytes::copy_from_slice(json.text().as_bytes())),
-        (None, Some(bytes)) => Value::Binary(bytes),
-        (None, None) => {
-            return Err(Failure::params(
-                "put needs parameter 'value' (any JSON) or 'value_base64' (bytes); add one",
-            ));
-        }
-        (Some(_), Some(_)) => {
-            return Err(Failure::params(
-                "put takes 'value' or 'value_base64', not both; leave one out",
-            ));
-        }
-    };
-    check_value_size(value)
+pub fn value(json: StoredValue, bytes: Option<Bytes>) -> Outcome<Value> {
+    match (json.0, bytes.map(Value::Binary)) {
+        (Some(value), None) | (None, Some(value)) => check_value_size(value),
+        (None, None) => Err(Failure::params(
+            "put needs parameter 'value' (any JSON) or 'value_base64' (bytes); add one",
+        )),
+        (Some(_), Some(_)) => Err(Failure::params(
+            "put takes 'value' or 'value_base64', not both; leave one out",
+        )),
+    }
 }
 
 /// Returns the value, unless it is too large to store.
@@ -168,28 +301,7 @@ pub fn check_value_size(value: Value) -> Result<Value, Failure> {
     Ok(value)
 }
 
-fn page_request(args: &Args<'_>) -> Result<PageRequest, Failure> {
-    Ok(PageRequest {
-        prefix: args.prefix()?,
-        after: args.key("after")?,
-        limit: args
-            .number("limit", 1, limit::PAGE_ITEMS_MAX)?
-            .unwrap_or(limit::PAGE_ITEMS_MAX),
-    })
-}
-
-#[derive(Serialize)]
-struct WriteResult<'a> {
-    key: &'a str,
-    node: Id,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    removed: Option<bool>,
-    version: Version,
-    #[serde(flatten)]
-    covered: CoverageRow,
-}
-
-fn write_result(env: &Environment, args: &Args<'_>, reply: Reply, remove: bool) -> Outcome {
+fn written(env: &Environment, key: Key, reply: Reply) -> Outcome<Written> {
     let (node, version, existed, coverage) = match reply {
         Reply::Written {
             node,
@@ -202,57 +314,21 @@ fn write_result(env: &Environment, args: &Args<'_>, reply: Reply, remove: bool) 
         } => (env.id, version, false, coverage),
         _ => return Err(unexpected_reply()),
     };
-    json(&WriteResult {
-        key: &args.text_required("key")?,
+    Ok(Written {
+        key,
         node,
-        removed: remove.then_some(existed),
+        removed: Some(existed),
         version,
-        covered: coverage.into(),
+        acks: coverage.acks,
+        hinted: coverage.hinted,
+        degraded: coverage.degraded,
     })
 }
 
-#[derive(Serialize)]
-struct GetResult<'a> {
-    key: &'a str,
-    #[serde(flatten)]
-    content: Content<'a>,
-    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
-    kind: Option<&'static str>,
-    version: Version,
-    #[serde(flatten)]
-    covered: CoverageRow,
-}
-
-fn get_result(_: &Environment, args: &Args<'_>, reply: Reply) -> Outcome {
-    let Reply::Value {
-        value,
-        version,
-        coverage,
-    } = reply
-    else {
-        return Err(unexpected_reply());
-    };
-    json(&GetResult {
-        key: &args.text_required("key")?,
-        content: Content::of(&value)?,
-        kind: type_name(&version),
-        version,
-        covered: coverage.into(),
-    })
-}
-
-#[derive(Serialize)]
-struct Page<'a> {
-    items: Vec<ItemRow<'a>>,
-    next: Option<&'a Key>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    degraded: Option<bool>,
-}
-
-/// Renders a page of items. That of a scan also says whether items may be missing.
-pub(crate) fn page_result(reply: &Reply, scan: bool) -> Outcome {
+/// Converts the reply to a scan, and omits its tombstones.
+pub(crate) fn page(reply: Reply) -> Outcome<Page> {
     let Reply::Page {
-        items: rows,
+        items: records,
         next,
         degraded,
         leased,
@@ -260,9 +336,25 @@ pub(crate) fn page_result(reply: &Reply, scan: bool) -> Outcome {
     else {
         return Err(unexpected_reply());
     };
-    json(&Page {
-        items: items(rows, leased)?,
-        next: next.as_ref(),
-        degraded: scan.then_some(*degraded),
+    let mut items = Vec::with_capacity(records.len());
+    for item in records {
+        let Some(stored) = &item.record.value else {
+            continue;
+        };
+        let ((value, value_base64), lease) = (content(stored)?, leased.get(&item.key));
+        items.push(Item {
+            key: item.key,
+            value,
+            value_base64,
+            kind: type_name(&item.record.version).map(Into::into),
+            version: item.record.version,
+            ttl_s: lease.map(|it| it.ttl_s),
+            locked: lease.is_some_and(|it| it.is_locked),
+        });
+    }
+    Ok(Page {
+        items,
+        next: next.map(Into::into),
+        degraded: Some(degraded),
     })
 }

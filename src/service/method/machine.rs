@@ -1,153 +1,152 @@
 //! The methods for the computer of a board: its hardware, its LED, its power and its disks.
 
-use crate::machine::{Machine, Report, Request, Storage, TaskState};
-use crate::{Environment, Failure};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use roundel_wire::jsonrpc::Code;
 
-use super::argument::Args;
-use super::shape::json;
-use super::{Method, Outcome, Param, Run, Scope, Takes};
+use super::Outcome;
+use super::result::Accepted;
+use crate::context::CallContext;
+use crate::machine::software::SoftwareState;
+use crate::machine::{Machine, Report, Request, Storage, TaskState};
+use crate::{Environment, Failure, methods, params};
 
 const CODE_CHARS: usize = 8;
 /// The length of a public P-256 key in Base64.
 const KEY_CHARS: usize = 124;
-const STORE: &[Param] = &[Param::required(
-    "store",
-    "an old store's id from get_machine",
-)];
 
-/// Defines a method that passes a request to root.
-const fn command(
-    name: &'static str,
-    params: &'static [Param],
-    doc: &'static str,
-    run: fn(&Environment, &Args<'_>) -> Outcome,
-) -> Method {
-    Method {
-        name,
-        aliases: &[],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(params),
-        result: "{accepted}",
-        doc,
-        run: Run::Here(run),
+methods! {
+    /// Shows this board's hardware and disks, or null if it does not run the SD card image.
+    get_machine: Read, Ring, Reads, Plain;
+    /// Shows what this board found while it booted.
+    get_boot_report: Admin, Ring, Reads, Plain;
+    /// Gives a board its first update key. `get_machine` shows whether the code was right.
+    set_update_key: Admin, Ring, Changes, Plain;
+    /// Flashes this board's LED for half a minute.
+    blink_machine: Admin, Ring, Changes, Plain;
+    /// Reboots this board.
+    restart_machine: Admin, Ring, Changes, Plain;
+    /// Shuts this board down until its power is connected again.
+    shut_down_machine: Admin, Ring, Changes, Plain;
+    /// Erases a disk and moves this board's store to it.
+    erase_disk: Admin, Ring, Changes, Plain;
+    /// Continues with an old store, or in a ring takes it over. The current store is kept.
+    use_old_store: Admin, Ring, Changes, Plain;
+    /// Deletes an old store from a disk.
+    delete_old_store: Admin, Ring, Changes, Plain;
+}
+
+params! {
+    /// A first update key.
+    struct UpdateKey {
+        /// the text of update.pub
+        key: String,
+        /// the code in owner-code.txt on the SD card
+        code: String,
     }
 }
 
-/// The methods for the computer.
-pub(super) const METHODS: &[Method] = &[
-    Method {
-        name: "get_machine",
-        aliases: &[],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(&[]),
-        result: "{model, host_name, macs, temperature_c, has_led, storage: {disks, task, state}, \
-                 software: {age, is_old, has_update_key}}",
-        doc: "Shows this board's hardware and disks, or null if it does not run the SD card image.",
-        run: Run::Here(|env, _| {
-            json(&env.installer.machine().map(|machine| MachineRow {
-                report: machine.report(),
-                software: machine.software().to_json((env.entrance.now)().wall),
-            }))
-        }),
-    },
-    Method {
-        name: "get_boot_report",
-        aliases: &[],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[]),
-        result: "{text}",
-        doc: "Shows what this board found while it booted.",
-        run: Run::Here(|env, _| match machine(env)?.boot_report() {
-            Some(text) => json(&serde_json::json!({"text": text})),
-            None => Err(Failure::params(
-                "there is no report yet; try again in a minute",
-            )),
-        }),
-    },
-    command(
-        "set_update_key",
-        &[
-            Param::required("key", "the text of update.pub"),
-            Param::required("code", "the code in owner-code.txt on the SD card"),
-        ],
-        "Gives a board its first update key. `get_machine` shows whether the code was right.",
-        set_update_key,
-    ),
-    command(
-        "blink_machine",
-        &[],
-        "Flashes this board's LED for half a minute.",
-        |env, _| match machine(env)?.report().has_led {
-            true => send(env, Request::Blink),
-            false => Err(Failure::params(
-                "this board has no LED that roundel controls; identify it by its MAC address",
-            )),
-        },
-    ),
-    command("restart_machine", &[], "Reboots this board.", |env, _| {
-        send(env, Request::Restart)
-    }),
-    command(
-        "shut_down_machine",
-        &[],
-        "Shuts this board down until its power is connected again.",
-        |env, _| send(env, Request::ShutDown),
-    ),
-    command(
-        "erase_disk",
-        &[
-            Param::required("disk", "a disk's id from get_machine"),
-            Param::required("name", "the same disk's name, as a confirmation"),
-        ],
-        "Erases a disk and moves this board's store to it.",
-        |env, args| {
-            let id = args.text_of("disk")?.unwrap_or_default();
-            let name = args.text_of("name")?.unwrap_or_default();
-            check_erasable(&idle_storage(env)?, &id, &name).map_err(Failure::params)?;
-            send(env, Request::EraseDisk(&id))
-        },
-    ),
-    command(
-        "use_old_store",
-        STORE,
-        "Continues with an old store, or in a ring takes it over. The current store is kept.",
-        |env, args| send(env, Request::UseStore(&old_store(env, args)?)),
-    ),
-    command(
-        "delete_old_store",
-        STORE,
-        "Deletes an old store from a disk.",
-        |env, args| send(env, Request::DeleteStore(&old_store(env, args)?)),
-    ),
-];
-
-#[derive(serde::Serialize)]
-struct MachineRow {
-    #[serde(flatten)]
-    report: Report,
-    software: serde_json::Value,
+params! {
+    /// A disk to erase.
+    struct OfDisk {
+        /// a disk's id from get_machine
+        disk: String,
+        /// the same disk's name, as a confirmation
+        name: String,
+    }
 }
 
-fn set_update_key(env: &Environment, args: &Args<'_>) -> Outcome {
+params! {
+    /// An old store.
+    struct OfStore {
+        /// an old store's id from get_machine
+        store: String,
+    }
+}
+
+/// The result of `get_machine`.
+#[derive(Serialize, JsonSchema)]
+struct MachineState {
+    #[serde(flatten)]
+    report: Report,
+    software: SoftwareState,
+}
+
+/// The result of `get_boot_report`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct BootReport {
+    pub text: String,
+}
+
+async fn get_machine(env: &Environment, (): (), _: &CallContext) -> Outcome<Option<MachineState>> {
+    Ok(env.installer.machine().map(|machine| MachineState {
+        report: machine.report(),
+        software: machine.software().state((env.entrance.now)().wall),
+    }))
+}
+
+async fn get_boot_report(env: &Environment, (): (), _: &CallContext) -> Outcome<BootReport> {
+    let reason = "there is no report yet; try again in a minute";
+    let report = machine(env)?.boot_report().map(|text| BootReport { text });
+    report.ok_or_else(|| Failure::params(reason))
+}
+
+async fn set_update_key(
+    env: &Environment,
+    params: UpdateKey,
+    _: &CallContext,
+) -> Outcome<Accepted> {
     if machine(env)?.software().has_update_key {
         return Err(Failure::params(
             "this board has an update key already; only its SD card can give it another",
         ));
     }
-    let key = key_body(&args.text_of("key")?.unwrap_or_default());
+    let key = key_body(&params.key);
     let key = &key.ok_or_else(|| Failure::params("this is no public P-256 key; use update.pub"))?;
-    let code = args.text_of("code")?.unwrap_or_default();
-    let code = &code.replace(|it: char| !it.is_ascii_alphanumeric(), "");
+    let code = &params
+        .code
+        .replace(|it: char| !it.is_ascii_alphanumeric(), "");
     if code.len() != CODE_CHARS {
         return Err(Failure::params(
             "the code has eight letters and digits; see owner-code.txt",
         ));
     }
     send(env, Request::AdoptUpdateKey { key, code })
+}
+
+async fn blink_machine(env: &Environment, (): (), _: &CallContext) -> Outcome<Accepted> {
+    match machine(env)?.report().has_led {
+        true => send(env, Request::Blink),
+        false => Err(Failure::params(
+            "this board has no LED that roundel controls; identify it by its MAC address",
+        )),
+    }
+}
+
+async fn restart_machine(env: &Environment, (): (), _: &CallContext) -> Outcome<Accepted> {
+    send(env, Request::Restart)
+}
+
+async fn shut_down_machine(env: &Environment, (): (), _: &CallContext) -> Outcome<Accepted> {
+    send(env, Request::ShutDown)
+}
+
+async fn erase_disk(env: &Environment, params: OfDisk, _: &CallContext) -> Outcome<Accepted> {
+    check_erasable(&idle_storage(env)?, &params.disk, &params.name).map_err(Failure::params)?;
+    send(env, Request::EraseDisk(&params.disk))
+}
+
+async fn use_old_store(env: &Environment, params: OfStore, _: &CallContext) -> Outcome<Accepted> {
+    send(env, Request::UseStore(&old_store(env, params)?))
+}
+
+async fn delete_old_store(
+    env: &Environment,
+    params: OfStore,
+    _: &CallContext,
+) -> Outcome<Accepted> {
+    send(env, Request::DeleteStore(&old_store(env, params)?))
 }
 
 /// Returns the Base64 text of a public key in PEM, whatever its line ends and encoding were.
@@ -165,12 +164,12 @@ fn machine(env: &Environment) -> Result<&dyn Machine, Failure> {
     })
 }
 
-fn send(env: &Environment, request: Request<'_>) -> Outcome {
+fn send(env: &Environment, request: Request<'_>) -> Outcome<Accepted> {
     machine(env)?.send(request).map_err(|error| {
         let reason = format!("the board's system is not ready ({error}); try again in a minute");
         Failure::new(Code::Unavailable, reason)
     })?;
-    json(&serde_json::json!({"accepted": true}))
+    Ok(Accepted { accepted: true })
 }
 
 /// Returns the disks, unless one of them is being changed.
@@ -199,11 +198,10 @@ fn check_erasable(storage: &Storage, id: &str, name: &str) -> Result<(), String>
 }
 
 /// Returns the parameter `store`, if it is the id of an old store.
-fn old_store(env: &Environment, args: &Args<'_>) -> Result<String, Failure> {
-    let id = args.text_of("store")?.unwrap_or_default();
+fn old_store(env: &Environment, params: OfStore) -> Result<String, Failure> {
     let disks = idle_storage(env)?.disks.into_iter();
     let mut ids = disks.flat_map(|disk| disk.old_stores).map(|store| store.id);
-    ids.find(|listed| *listed == id).ok_or_else(|| {
+    ids.find(|listed| *listed == params.store).ok_or_else(|| {
         Failure::params("no attached disk has that old store; choose from the current list")
     })
 }

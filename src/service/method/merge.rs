@@ -3,7 +3,8 @@
 //! `base/merge` defines the semantics and the limits.
 
 use bytes::Bytes;
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use roundel_base::call::{Call, Consistency, Reply};
@@ -13,94 +14,162 @@ use roundel_base::strong::is_strong;
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Json;
 
-use super::argument::{Args, CONSISTENCY, KEY};
-use super::shape::{Content, CoverageRow, json, unexpected_reply};
-use super::{Method, Outcome, Param, Run, Scope, Takes};
-use crate::Failure;
+use super::argument::consistency;
+use super::result::content;
+use super::{Calls, Outcome, Raw, Required, unexpected_reply};
+use crate::context::CallContext;
+use crate::{Failure, methods, params};
 
 /// The only built-in write whose repetition changes the result.
 pub(crate) const ADD_COUNT: &str = "add_count";
 
-const ELEMENTS: &[Param] = &[
-    KEY,
-    Param::required("elements", "1 to 64 texts of 1 to 1,024 bytes"),
-    CONSISTENCY,
-];
+methods! {
+    /// Adds a number to a counter, which starts at 0.
+    add_count: Write, Board, Changes, Plain;
+    /// Adds elements to a set, which starts empty.
+    add_elements: Write, Board, Changes, Plain;
+    /// Removes elements from a set.
+    remove_elements: Write, Board, Changes, Plain;
+    /// Sets fields of a map, and keeps its other fields.
+    set_fields: Write, Board, Changes, Plain;
+    /// Removes fields from a map.
+    remove_fields: Write, Board, Changes, Plain;
+}
 
-const fn method(
-    name: &'static str,
-    params: &'static [Param],
-    doc: &'static str,
-    run: Run,
-) -> Method {
-    Method {
-        name,
-        aliases: &[],
-        reads: false,
-        scope: Scope::Write,
-        takes: Takes::Params(params),
-        result: "{key, type, value, version, acks, hinted, degraded}",
-        doc,
-        run,
+params! {
+    /// A change of a counter.
+    struct Count {
+        /// text of 1 to 1,024 bytes
+        key: Key,
+        /// a whole number, 1 by default
+        by: Raw as "integer",
+        /// "one", "quorum" or "all"
+        consistency: Option<String>,
     }
 }
 
-/// The methods for merged values.
-pub(super) const METHODS: &[Method] = &[
-    method(
-        ADD_COUNT,
-        &[
-            KEY,
-            Param::optional("by", "a whole number, 1 by default"),
-            CONSISTENCY,
-        ],
-        "Adds a number to a counter, which starts at 0.",
-        Run::Board {
-            call: |args| call(args, count(args.raw("by"))?),
-            result: |_, args, reply| result(args, reply, Kind::Counter),
-        },
-    ),
-    method(
-        "add_elements",
-        ELEMENTS,
-        "Adds elements to a set, which starts empty.",
-        Run::Board {
-            call: |args| call(args, Mutation::AddElements(names(args, "elements")?)),
-            result: |_, args, reply| result(args, reply, Kind::Set),
-        },
-    ),
-    method(
-        "remove_elements",
-        ELEMENTS,
-        "Removes elements from a set.",
-        Run::Board {
-            call: |args| call(args, Mutation::RemoveElements(names(args, "elements")?)),
-            result: |_, args, reply| result(args, reply, Kind::Set),
-        },
-    ),
-    method(
-        "set_fields",
-        &[
-            KEY,
-            Param::required("fields", "an object of 1 to 64 names with any JSON"),
-            CONSISTENCY,
-        ],
-        "Sets fields of a map, and keeps its other fields.",
-        Run::Board {
-            call: |args| call(args, Mutation::SetFields(fields(args)?)),
-            result: |_, args, reply| result(args, reply, Kind::Map),
-        },
-    ),
-    method(
-        "remove_fields",
-        &[KEY, Param::required("fields", "1 to 64 names"), CONSISTENCY],
-        "Removes fields from a map.",
-        Run::Board {
-            call: |args| call(args, Mutation::RemoveFields(names(args, "fields")?)),
-            result: |_, args, reply| result(args, reply, Kind::Map),
-        },
-    ),
-];
+params! {
+    /// A change of a set.
+    struct Elements {
+        /// text of 1 to 1,024 bytes
+        key: Key,
+        /// 1 to 64 texts of 1 to 1,024 bytes
+        elements: Vec<String>,
+        /// "one", "quorum" or "all"
+        consistency: Option<String>,
+    }
+}
+
+params! {
+    /// New fields of a map.
+    struct Fields {
+        /// text of 1 to 1,024 bytes
+        key: Key,
+        /// an object of 1 to 64 names with any JSON
+        fields: Required<Raw> as "object",
+        /// "one", "quorum" or "all"
+        consistency: Option<String>,
+    }
+}
+
+params! {
+    /// Fields to remove from a map.
+    struct FieldNames {
+        /// text of 1 to 1,024 bytes
+        key: Key,
+        /// 1 to 64 names
+        fields: Vec<String>,
+        /// "one", "quorum" or "all"
+        consistency: Option<String>,
+    }
+}
+
+/// A merged value after a change.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Merged {
+    #[schemars(with = "String")]
+    pub key: Key,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub value: Box<RawValue>,
+    #[schemars(with = "String")]
+    pub version: Version,
+    pub acks: usize,
+    pub hinted: usize,
+    pub degraded: bool,
+}
+
+async fn add_count(calls: Calls<'_>, params: Count, context: &CallContext) -> Outcome<Merged> {
+    let mutation = (Kind::Counter, count(params.by.json())?);
+    change(calls, params.key, mutation, params.consistency, context).await
+}
+
+async fn add_elements(
+    calls: Calls<'_>,
+    params: Elements,
+    context: &CallContext,
+) -> Outcome<Merged> {
+    let mutation = (Kind::Set, Mutation::AddElements(params.elements));
+    change(calls, params.key, mutation, params.consistency, context).await
+}
+
+async fn remove_elements(
+    calls: Calls<'_>,
+    params: Elements,
+    context: &CallContext,
+) -> Outcome<Merged> {
+    let mutation = (Kind::Set, Mutation::RemoveElements(params.elements));
+    change(calls, params.key, mutation, params.consistency, context).await
+}
+
+async fn set_fields(calls: Calls<'_>, params: Fields, context: &CallContext) -> Outcome<Merged> {
+    let reason = "parameter 'fields' must be an object; write it like {\"name\": 1}";
+    let members = params.fields.0.json().and_then(|it| it.members());
+    let fields = members.ok_or_else(|| Failure::params(reason))?.into_iter();
+    let fields = fields.map(|(name, value)| (name.into_owned(), value.text().to_owned().into()));
+    let mutation = (Kind::Map, Mutation::SetFields(fields.collect()));
+    change(calls, params.key, mutation, params.consistency, context).await
+}
+
+async fn remove_fields(
+    calls: Calls<'_>,
+    params: FieldNames,
+    context: &CallContext,
+) -> Outcome<Merged> {
+    let mutation = (Kind::Map, Mutation::RemoveFields(params.fields));
+    change(calls, params.key, mutation, params.consistency, context).await
+}
+
+async fn change(
+    calls: Calls<'_>,
+    key: Key,
+    (kind, mutation): (Kind, Mutation),
+    level: Option<String>,
+    context: &CallContext,
+) -> Outcome<Merged> {
+    let call = mutate(key.clone(), mutation, consistency(level, &key)?)?;
+    let Reply::Mutated {
+        value,
+        version,
+        coverage,
+        ..
+    } = calls.call(call, context).await?
+    else {
+        return Err(unexpected_reply());
+    };
+    // A removal from a key without a value leaves the key as it is, and reports it as empty.
+    let empty = if kind == Kind::Map { b"{}" } else { b"[]" };
+    let value = value.unwrap_or(Value::Json(Bytes::from_static(empty)));
+    Ok(Merged {
+        key,
+        kind: kind.as_str().into(),
+        value: content(&value)?.0.ok_or(MergeError::Unreadable)?,
+        version,
+        acks: coverage.acks,
+        hinted: coverage.hinted,
+        degraded: coverage.degraded,
+    })
+}
 
 /// Builds the call for a change. An invalid change is refused here, so that it holds no memory
 /// while it waits, and so that a dry run refuses it too.
@@ -145,67 +214,4 @@ pub(crate) fn replacement(type_name: &str, value: Value) -> Result<Mutation, Fai
         Value::Json(json) => Ok(Mutation::Replace { kind, json }),
         Value::Binary(_) => Err(MergeError::WrongShape(kind).into()),
     }
-}
-
-fn call(args: &Args<'_>, mutation: Mutation) -> Result<Call, Failure> {
-    let key = args.key_required("key")?;
-    let consistency = args.consistency(&key)?;
-    mutate(key, mutation, consistency)
-}
-
-fn names(args: &Args<'_>, parameter: &str) -> Result<Vec<String>, Failure> {
-    let list = args.raw(parameter).unwrap_or(Json::NULL);
-    serde_json::from_slice(list.text().as_bytes()).map_err(|_| {
-        Failure::params(format!(
-            "parameter '{parameter}' must be an array of texts; write it like [\"a\", \"7\"]"
-        ))
-    })
-}
-
-fn fields(args: &Args<'_>) -> Result<Vec<(String, Bytes)>, Failure> {
-    let members = args.raw("fields").and_then(|fields| fields.members());
-    let members = members.ok_or_else(|| {
-        Failure::params("parameter 'fields' must be an object; write it like {\"name\": 1}")
-    })?;
-    let fields = members.into_iter().map(|(name, value)| {
-        let json = Bytes::copy_from_slice(value.text().as_bytes());
-        (name.into_owned(), json)
-    });
-    Ok(fields.collect())
-}
-
-#[derive(Serialize)]
-struct ChangeResult<'a> {
-    key: Key,
-    #[serde(rename = "type")]
-    kind: &'static str,
-    value: &'a RawValue,
-    version: Version,
-    #[serde(flatten)]
-    covered: CoverageRow,
-}
-
-fn result(args: &Args<'_>, reply: Reply, kind: Kind) -> Outcome {
-    let Reply::Mutated {
-        value,
-        version,
-        coverage,
-        ..
-    } = reply
-    else {
-        return Err(unexpected_reply());
-    };
-    // A removal from a key without a value leaves the key as it is, and reports it as empty.
-    let empty = if kind == Kind::Map { b"{}" } else { b"[]" };
-    let value = value.unwrap_or(Value::Json(Bytes::from_static(empty)));
-    let Content::Value(value) = Content::of(&value)? else {
-        return Err(MergeError::Unreadable.into());
-    };
-    json(&ChangeResult {
-        key: args.key_required("key")?,
-        kind: kind.as_str(),
-        value,
-        version,
-        covered: coverage.into(),
-    })
 }

@@ -1,104 +1,114 @@
 //! The methods of the message log.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use crate::relay::{EntryKind, EntryRow, LogRequest, PASS};
-use crate::{Environment, Failure};
+use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_proto::relay::Message;
 
-use super::shape::json;
-use super::{Later, Method, Param, Run, Scope, Takes};
-
-/// The methods of the message log.
-pub(super) const METHODS: &[Method] = &[
-    Method {
-        name: "log_message",
-        aliases: &["log-message"],
-        reads: false,
-        scope: Scope::Write,
-        takes: Takes::Params(&[Param::required("text", "at most 500 bytes")]),
-        result: "{logged}",
-        doc: "Writes a message into the log of every board.",
-        run: Run::Later(|env, args| {
-            let text = args.text_of("text")?.unwrap_or_default();
-            match text.len() {
-                1..=TEXT_BYTES_MAX => Ok(submit(env, LogRequest::Log(text.into_owned()))),
-                got => Err(Failure::params(format!(
-                    "parameter 'text' must have 1 to {TEXT_BYTES_MAX} bytes; got {got}"
-                ))),
-            }
-        }),
-    },
-    Method {
-        name: "get_messages",
-        aliases: &["get-messages"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(&[
-            Param::optional("after", "a message's sequence number"),
-            Param::optional("limit", "the maximum number to return, 100 by default"),
-            Param::optional("kind", "only \"message\", \"audit\" or \"refusal\""),
-        ]),
-        result: "{messages: [{number, time, board, kind, text}]}",
-        doc: "Shows what this board has logged since it started, oldest first.",
-        run: Run::Later(|env, args| {
-            #[derive(Serialize)]
-            struct Messages<'a> {
-                messages: Vec<EntryRow<'a>>,
-            }
-            let after = args.number("after", 0, u64::MAX)?;
-            let max = args
-                .number("limit", 1, limit::LOG_MESSAGES_MAX)?
-                .unwrap_or(100);
-            let read = env.log.request(match args.text_of("kind")? {
-                Some(kind_name) => LogRequest::ReadKind(parse_kind(&kind_name)?, after, max),
-                None => LogRequest::Read(after, max),
-            });
-            Ok(Box::pin(async move {
-                let entries = read.await?;
-                let messages = entries.iter().map(EntryRow::from).collect();
-                json(&Messages { messages })
-            }))
-        }),
-    },
-    Method {
-        name: PASS,
-        aliases: &["pass-message"],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[
-            Param::required("origin", "the id of the board where the message originated"),
-            Param::required("number", "its sequence number on that board"),
-            Param::required("wrap", "0, 1 or 2"),
-            Param::required("text", "the text of the message"),
-        ]),
-        result: "{logged}",
-        doc: "Forwards a log message. Used between boards.",
-        run: Run::Later(|env, args| {
-            let message = Message {
-                origin: args.id_required("origin")?,
-                // The number may exceed `usize` on 32-bit boards.
-                number: args
-                    .raw("number")
-                    .and_then(|it| it.as_u64())
-                    .unwrap_or_default(),
-                wrap: args.number("wrap", 0, 2)?.unwrap_or_default() as u8,
-                text: args.text_of("text")?.unwrap_or_default().into_owned(),
-            };
-            if message.text.len() > limit::LOG_LINE_BYTES_MAX {
-                return Err(Failure::params(format!(
-                    "parameter 'text' is limited to {} bytes; send a shorter one",
-                    limit::LOG_LINE_BYTES_MAX
-                )));
-            }
-            Ok(submit(env, LogRequest::Pass(message)))
-        }),
-    },
-];
+use super::Outcome;
+use crate::context::CallContext;
+use crate::relay::{EntryKind, EntryRow, LogRequest};
+use crate::{Environment, Failure, Service, methods, params};
 
 /// The maximum size of a message, so that it fits a log line with its leading digit and terminator.
 const TEXT_BYTES_MAX: usize = 500;
+
+methods! {
+    /// Writes a message into the log of every board.
+    log_message: Write, Ring, Changes, Plain;
+    /// Shows what this board has logged since it started, oldest first.
+    get_messages: Read, Ring, Reads, Plain;
+    /// Forwards a log message. Used between boards.
+    pass_message: Admin, Ring, Changes, Plain;
+}
+
+params! {
+    /// A new message.
+    struct Text {
+        /// at most 500 bytes
+        text: String,
+    }
+}
+
+params! {
+    /// A part of the log.
+    struct Selection {
+        /// a message's sequence number
+        after: Option<u64>,
+        /// the maximum number to return, 100 by default
+        limit: Option<u64> = 1..=limit::LOG_MESSAGES_MAX as u64,
+        /// only "message", "audit" or "refusal"
+        kind: Option<String>,
+    }
+}
+
+params! {
+    /// A message of another board.
+    struct Passed {
+        /// the id of the board where the message originated
+        origin: Id,
+        /// its sequence number on that board
+        number: u64,
+        /// 0, 1 or 2
+        wrap: u64 = 0..=2,
+        /// the text of the message
+        text: String,
+    }
+}
+
+/// The message is in the log.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Logged {
+    pub logged: bool,
+}
+
+/// The result of `get_messages`, oldest first.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Messages {
+    pub messages: Vec<EntryRow>,
+}
+
+async fn log_message(env: &Environment, params: Text, _: &CallContext) -> Outcome<Logged> {
+    match params.text.len() {
+        1..=TEXT_BYTES_MAX => submit(env, LogRequest::Log(params.text)).await,
+        got => Err(Failure::params(format!(
+            "parameter 'text' must have 1 to {TEXT_BYTES_MAX} bytes; got {got}"
+        ))),
+    }
+}
+
+async fn get_messages(
+    service: &Service,
+    params: Selection,
+    context: &CallContext,
+) -> Outcome<Messages> {
+    service.publication().check_unrestricted(context.caller)?;
+    let (after, max) = (params.after, params.limit.unwrap_or(100) as usize);
+    let read = service.env().log.request(match params.kind {
+        Some(kind_name) => LogRequest::ReadKind(parse_kind(&kind_name)?, after, max),
+        None => LogRequest::Read(after, max),
+    });
+    let messages = read.await?.iter().map(EntryRow::from).collect();
+    Ok(Messages { messages })
+}
+
+async fn pass_message(env: &Environment, params: Passed, _: &CallContext) -> Outcome<Logged> {
+    if params.text.len() > limit::LOG_LINE_BYTES_MAX {
+        return Err(Failure::params(format!(
+            "parameter 'text' is limited to {} bytes; send a shorter one",
+            limit::LOG_LINE_BYTES_MAX
+        )));
+    }
+    let message = Message {
+        origin: params.origin,
+        number: params.number,
+        wrap: params.wrap as u8,
+        text: params.text,
+    };
+    submit(env, LogRequest::Pass(message)).await
+}
 
 fn parse_kind(kind_name: &str) -> Result<EntryKind, Failure> {
     match kind_name {
@@ -111,14 +121,7 @@ fn parse_kind(kind_name: &str) -> Result<EntryKind, Failure> {
     }
 }
 
-fn submit(env: &Environment, request: LogRequest) -> Later {
-    #[derive(Serialize)]
-    struct Logged {
-        logged: bool,
-    }
-    let reply = env.log.request(request);
-    Box::pin(async move {
-        reply.await?;
-        json(&Logged { logged: true })
-    })
+async fn submit(env: &Environment, request: LogRequest) -> Outcome<Logged> {
+    env.log.request(request).await?;
+    Ok(Logged { logged: true })
 }

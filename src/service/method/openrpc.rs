@@ -1,139 +1,119 @@
-//! `rpc.discover`: the method table as an OpenRPC document.
+//! Describes the methods: as an OpenRPC document for `rpc.discover`, and for the reference page.
 //!
 //! Source: OpenRPC Specification 1.3.2.
 
+use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
-use super::shape::json;
-use super::{Method, Param, Run, Scope, Table, Takes};
+use super::{Method, Outcome, Param, Takes};
+use crate::context::CallContext;
+use crate::{Service, methods};
 
-/// The JSON type of each parameter, by name. A name means the same in every method, except for
-/// those in [`TYPE_EXCEPTIONS`].
-const TYPES: [(&str, &str); 9] = [
-    (
-        "string",
-        "access_key action address admit after allow as at base64 bucket bytes_base64 certificate \
-         code cond consistency count delimiter dest disk dismiss enc encoding event fingerprint \
-         grant group head_base64 host id invitation key kind label lang language method mode name \
-         node origin password path peer pem prefix report scope secret service share site split \
-         sponsoring_node src store target text through to type unshare url user usn value_base64 \
-         version zone",
-    ),
-    (
-        "integer",
-        "after_s agree by duration every_s expires_s held keep_days keep_s lease limit max_bytes \
-         number offset rate_kib replicas since timeout ttl_s wait_s wrap",
-    ),
-    (
-        "boolean",
-        "accept_removals all before_change cached copy_now default degraded discard downgrade dry \
-         each exact expired force has_sheet history last local loop map_port nearby normal now old \
-         on parallel partial paused public remove_new removed replace restore resume retry serve \
-         stop sweep trash triggers undo versions warn",
-    ),
-    (
-        "array",
-        "aliases carry devices elements else fields if keys leave_out methods paths routes then \
-         timers",
-    ),
-    ("string array", "reach"),
-    ("object", "headers"),
-    ("string null", "expect"),
-    ("string integer", "as_of time written_after"),
-    (
-        "string number boolean array object null",
-        "defaults params val value weekdays",
-    ),
-];
-/// Method, parameter and type.
-const TYPE_EXCEPTIONS: [(&str, &str, &str); 10] = [
-    ("put_entry", "expect", "integer null"),
-    ("remove_entry", "expect", "integer null"),
-    ("get_node_events", "after", "integer"),
-    ("get_messages", "after", "integer"),
-    ("get_script_log", "after", "integer"),
-    ("set_fields", "fields", "object"),
-    ("set_program", "triggers", "array"),
-    ("set_history", "dismiss", "boolean"),
-    ("undo_objects", "count", "boolean"),
-    ("purge_history", "count", "boolean"),
-];
+/// The levels of objects whose members the summary of a result names.
+const SUMMARY_DEPTH: usize = 2;
 
-/// The discovery method.
-pub(super) const METHODS: &[Method] = &[Method {
-    name: "rpc.discover",
-    aliases: &[],
-    reads: true,
-    scope: Scope::Read,
-    takes: Takes::Params(&[]),
-    result: "an OpenRPC document",
-    doc: "Describes the built-in methods for code generators and API browsers.",
-    run: Run::Here(|env, _| {
-        let table = Table::standard();
-        let methods: Vec<Value> = table.methods().iter().map(|it| describe(it)).collect();
-        json(&json!({
-            "openrpc": "1.3.2",
-            "info": {"title": "roundel", "version": env.version},
-            "servers": [{"name": env.name, "url": format!("http://{}/jsonrpc", env.endpoint)}],
-            "methods": methods,
-        }))
-    }),
-}];
+methods! {
+    /// Describes the built-in methods for code generators and API browsers.
+    discover as "rpc.discover": Read, Ring, Reads, Plain;
+}
 
-fn describe(method: &Method) -> Value {
-    let params = match method.takes {
-        Takes::Params(params) => params,
-        Takes::Anything => &[],
-    };
-    let params = params.iter().map(|param| {
-        let types: Vec<&str> = type_of(method, param).into_iter().flatten().collect();
-        let types = match types[..] {
-            [only] => json!(only),
-            _ => json!(types),
+async fn discover(service: &Service, (): (), _: &CallContext) -> Outcome<Value> {
+    let (env, methods) = (service.env(), service.table().methods());
+    Ok(json!({
+        "openrpc": "1.3.2",
+        "info": {"title": "roundel", "version": env.version},
+        "servers": [{"name": env.name, "url": format!("http://{}/jsonrpc", env.endpoint)}],
+        "methods": Value::from_iter(methods.iter().map(|it| it.describe())),
+    }))
+}
+
+impl Method {
+    /// Returns the method's row in a table of the reference page, in Markdown.
+    pub fn markdown(&self) -> String {
+        let describe = |it: &Param| {
+            let optional = if it.required { "" } else { "?" };
+            format!("`{}`{optional}: {}", it.name, it.doc)
         };
-        json!({"name": param.name, "description": param.kind, "required": param.required,
-            "schema": {"type": types}})
-    });
-    let schema = match method.result.starts_with('{') {
-        true => json!({"type": "object"}),
-        false => json!({}),
-    };
-    json!({
-        "name": method.name,
-        "summary": method.doc,
-        "x-scope": method.scope,
-        "params": params.collect::<Vec<Value>>(),
-        "result": {"name": "result", "description": method.result, "schema": schema},
-    })
-}
-
-fn type_of(method: &Method, param: &Param) -> Option<impl Iterator<Item = &'static str>> {
-    let mut exceptions = TYPE_EXCEPTIONS.iter();
-    let exception = exceptions.find(|it| (it.0, it.1) == (method.name, param.name));
-    let has_name = |(_, names): &&(&str, &str)| names.split(' ').any(|name| name == param.name);
-    let usual = || TYPES.iter().find(has_name).map(|it| it.0);
-    Some(exception.map(|it| it.2).or_else(usual)?.split(' '))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_parameter_has_a_type_and_required_ones_come_first() {
-        for method in Table::standard().methods() {
-            let Takes::Params(params) = method.takes else {
-                continue;
-            };
-            assert!(
-                params.is_sorted_by_key(|it| !it.required),
-                "{}",
-                method.name
-            );
-            for param in params {
-                let name = (method.name, param.name);
-                assert!(type_of(method, param).is_some(), "add {name:?} to TYPES");
-            }
-        }
+        let params = match self.takes() {
+            Takes::Anything => "anything".to_owned(),
+            Takes::Params([]) => "–".to_owned(),
+            Takes::Params(params) => Vec::from_iter(params.iter().map(describe)).join(", "),
+        };
+        let Method {
+            name, scope, doc, ..
+        } = self;
+        format!(
+            "| `{name}` | {scope} | {params} | `{}` | {doc} |",
+            self.result_summary()
+        )
     }
+
+    /// Returns the members of the result, like `{items: [{key, version}], next?}`.
+    pub fn result_summary(&self) -> String {
+        summary(&self.result_schema(), SUMMARY_DEPTH).unwrap_or_else(|| "JSON".to_owned())
+    }
+
+    fn result_schema(&self) -> Value {
+        let settings = SchemaSettings::draft07().for_serialize();
+        let mut generator = settings
+            .with(|it| it.inline_subschemas = true)
+            .into_generator();
+        ((self.signature)().result)(&mut generator).to_value()
+    }
+
+    fn describe(&self) -> Value {
+        let params = match self.takes() {
+            Takes::Params(params) => params,
+            Takes::Anything => &[],
+        };
+        let params = params.iter().map(|param| {
+            let types = match param.types.contains(' ') {
+                true => Value::from_iter(param.types.split(' ')),
+                false => param.types.into(),
+            };
+            json!({"name": param.name, "description": param.doc, "required": param.required,
+                "schema": {"type": types}})
+        });
+        let schema = self.result_schema();
+        let description = summary(&schema, SUMMARY_DEPTH).unwrap_or_else(|| "JSON".to_owned());
+        // OpenRPC's tools expect an object where JSON Schema allows `true`.
+        let schema = if schema.is_object() {
+            schema
+        } else {
+            json!({})
+        };
+        json!({
+            "name": self.name,
+            "summary": self.doc,
+            "x-scope": self.scope,
+            "params": Value::from_iter(params),
+            "result": {"name": "result", "description": description, "schema": schema},
+        })
+    }
+}
+
+/// Names the members of the objects in a schema, if it has any.
+fn summary(schema: &Value, depth: usize) -> Option<String> {
+    if let Some(variants) = schema["anyOf"].as_array() {
+        let variants = Vec::from_iter(variants.iter().filter_map(|it| summary(it, depth)));
+        return (!variants.is_empty()).then(|| variants.join(" or "));
+    } else if schema["items"].is_object() {
+        return summary(&schema["items"], depth).map(|it| format!("[{it}]"));
+    }
+    let members = schema["properties"].as_object().filter(|_| depth > 0)?;
+    let required = schema["required"].as_array().into_iter().flatten();
+    let required = Vec::from_iter(required.filter_map(Value::as_str));
+    let optional = members
+        .keys()
+        .map(String::as_str)
+        .filter(|it| !required.contains(it));
+    let names = required
+        .iter()
+        .map(|it| (*it, ""))
+        .chain(optional.map(|it| (it, "?")));
+    let names = names.map(|(name, mark)| match summary(&members[name], depth - 1) {
+        Some(inner) => format!("{name}{mark}: {inner}"),
+        None => format!("{name}{mark}"),
+    });
+    Some(format!("{{{}}}", Vec::from_iter(names).join(", ")))
 }

@@ -1,72 +1,84 @@
 //! The methods for ZRE peers: listing them, whispers and shouts.
 
 use bytes::Bytes;
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use crate::zre::{Peer, ZreReply, ZreRequest};
-use crate::{Environment, Failure};
 use roundel_wire::jsonrpc::Code;
 
-use super::argument::Args;
-use super::shape::json;
-use super::{Later, Method, Param, Run, Scope, Takes};
+use super::{Outcome, unexpected_reply};
+use crate::context::CallContext;
+use crate::zre::{Peer, ZreReply, ZreRequest};
+use crate::{Environment, Failure, methods, params};
 
 /// The maximum size of a whisper or a shout.
 const CONTENT_BYTES_MAX: usize = 512 * 1_024;
-const TEXT: Param = Param::optional("text", "the text to send");
-const BASE64: Param = Param::optional("base64", "bytes in base64, instead of text");
 
-/// The methods for ZRE peers.
-pub(super) const METHODS: &[Method] = &[
-    Method {
-        name: "get_peers",
-        aliases: &["get-peers"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(&[]),
-        result: "{peers: [{id, name, address, groups, headers}]}",
-        doc: "Lists the ZRE peers that this board has discovered.",
-        run: Run::Later(|env, _| Ok(request(env, ZreRequest::Peers))),
-    },
-    Method {
-        name: "whisper",
-        aliases: &[],
-        reads: false,
-        scope: Scope::Write,
-        takes: Takes::Params(&[
-            Param::required("peer", "a ZRE peer's id, id prefix or name"),
-            TEXT,
-            BASE64,
-        ]),
-        result: "{heard}",
-        doc: "Sends a message to one ZRE peer.",
-        run: Run::Later(|env, args| {
-            let peer = args.text_of("peer")?.unwrap_or_default().into_owned();
-            Ok(request(env, ZreRequest::Whisper(peer, content(args)?)))
-        }),
-    },
-    Method {
-        name: "shout",
-        aliases: &[],
-        reads: false,
-        scope: Scope::Write,
-        takes: Takes::Params(&[
-            Param::required("group", "the name of a group"),
-            TEXT,
-            BASE64,
-        ]),
-        result: "{heard}",
-        doc: "Sends a message to the ZRE peers in a group.",
-        run: Run::Later(|env, args| {
-            let group = args.text_of("group")?.unwrap_or_default().into_owned();
-            Ok(request(env, ZreRequest::Shout(group, content(args)?)))
-        }),
-    },
-];
+methods! {
+    /// Lists the ZRE peers that this board has discovered.
+    get_peers: Read, Ring, Reads, Plain;
+    /// Sends a message to one ZRE peer.
+    whisper: Write, Ring, Changes, Plain;
+    /// Sends a message to the ZRE peers in a group.
+    shout: Write, Ring, Changes, Plain;
+}
 
-fn content(args: &Args<'_>) -> Result<Bytes, Failure> {
-    let content = match (args.text_of("text")?, args.base64("base64")?) {
-        (Some(text), None) => Bytes::from(text.into_owned()),
+params! {
+    /// A message to one peer.
+    struct Whisper {
+        /// a ZRE peer's id, id prefix or name
+        peer: String,
+        /// the text to send
+        text: Option<String>,
+        /// bytes in base64, instead of text
+        base64: Option<Bytes>,
+    }
+}
+
+params! {
+    /// A message to a group.
+    struct Shout {
+        /// the name of a group
+        group: String,
+        /// the text to send
+        text: Option<String>,
+        /// bytes in base64, instead of text
+        base64: Option<Bytes>,
+    }
+}
+
+/// The result of `get_peers`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Peers {
+    pub peers: Vec<Peer>,
+}
+
+/// The number of peers to which a message was sent.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Delivery {
+    pub heard: usize,
+}
+
+async fn get_peers(env: &Environment, (): (), _: &CallContext) -> Outcome<Peers> {
+    match (env.peers)(ZreRequest::Peers).await? {
+        ZreReply::Peers(peers) => Ok(Peers { peers }),
+        ZreReply::Heard(_) => Err(unexpected_reply()),
+    }
+}
+
+async fn whisper(env: &Environment, params: Whisper, _: &CallContext) -> Outcome<Delivery> {
+    let content = content(params.text, params.base64)?;
+    send(env, ZreRequest::Whisper(params.peer, content)).await
+}
+
+async fn shout(env: &Environment, params: Shout, _: &CallContext) -> Outcome<Delivery> {
+    let content = content(params.text, params.base64)?;
+    send(env, ZreRequest::Shout(params.group, content)).await
+}
+
+fn content(text: Option<String>, bytes: Option<Bytes>) -> Result<Bytes, Failure> {
+    let content = match (text, bytes) {
+        (Some(text), None) => Bytes::from(text),
         (None, Some(bytes)) => bytes,
         _ => return Err(Failure::params("give either text or base64")),
     };
@@ -79,18 +91,9 @@ fn content(args: &Args<'_>) -> Result<Bytes, Failure> {
     }
 }
 
-fn request(env: &Environment, request: ZreRequest) -> Later {
-    #[derive(Serialize)]
-    #[serde(untagged)]
-    enum Row {
-        Peers { peers: Vec<Peer> },
-        Heard { heard: usize },
+async fn send(env: &Environment, request: ZreRequest) -> Outcome<Delivery> {
+    match (env.peers)(request).await? {
+        ZreReply::Heard(heard) => Ok(Delivery { heard }),
+        ZreReply::Peers(_) => Err(unexpected_reply()),
     }
-    let reply = (env.peers)(request);
-    Box::pin(async move {
-        json(&match reply.await? {
-            ZreReply::Peers(peers) => Row::Peers { peers },
-            ZreReply::Heard(heard) => Row::Heard { heard },
-        })
-    })
 }

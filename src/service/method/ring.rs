@@ -3,344 +3,362 @@
 //!
 //! `proto/ring` and `proto/roster` define their effect on the ring.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use crate::Failure;
-use roundel_base::call::{Call, LeaveMode, Reply, Target};
+use roundel_base::call;
+use roundel_base::call::{Call, LeaveMode, NodeRef, Reply, Target};
+use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 
-use super::argument::Args;
-use super::shape::{FingerRow, Node, json, nodes, unexpected_reply};
-use super::{Method, Outcome, Param, Run, Scope, Takes};
+use super::result::texts;
+use super::{Calls, Outcome, unexpected_reply};
+use crate::context::CallContext;
+use crate::{Failure, methods, params};
 
-const TARGET: &[Param] = &[
-    Param::optional("key", "a key whose primary to find"),
-    Param::optional(
-        "id",
-        "a position on the ring, 64 hex digits, instead of key",
-    ),
-];
-const LOOKUP: &str = "{id, name, address, alive, hops, path, point?, copies?}";
-
-/// The ring methods.
-pub(super) const METHODS: &[Method] = &[
-    Method {
-        name: "join_ring",
-        aliases: &["join-ring"],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[Param::required("sponsoring_node", "a member's ip:port")]),
-        result: "{id, predecessor, successors}",
-        doc: "Joins the ring of the board at that address.",
-        run: Run::Board {
-            call: |args| {
-                Ok(Call::Join {
-                    sponsor: args.address("sponsoring_node")?,
-                })
-            },
-            result: |_, _, reply| join_result(&reply),
-        },
-    },
-    Method {
-        name: "leave_ring",
-        aliases: &["leave-ring"],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[Param::optional("mode", "\"orderly\" or \"immediate\"")]),
-        result: "{transferred, to}",
-        doc: "Leaves the ring, by default after handing over all data.",
-        run: Run::Board {
-            call: leave_call,
-            result: |_, _, reply| leave_result(&reply),
-        },
-    },
-    Method {
-        name: "stabilize_ring",
-        aliases: &["stabilize-ring"],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[]),
-        result: "{successor, successors, changed}",
-        doc: "Runs one round of stabilisation now.",
-        run: Run::Board {
-            call: |_| Ok(Call::Stabilize),
-            result: |_, _, reply| stabilize_result(&reply),
-        },
-    },
-    Method {
-        name: "init_ring_fingers",
-        aliases: &["init-ring-fingers"],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[]),
-        result: "{count}",
-        doc: "Recomputes the whole finger table.",
-        run: Run::Board {
-            call: |_| Ok(Call::InitFingers),
-            result: |_, _, reply| match reply {
-                Reply::FingersInitialized { count } => json(&Count { count }),
-                _ => Err(unexpected_reply()),
-            },
-        },
-    },
-    Method {
-        name: "fix_ring_fingers",
-        aliases: &["fix-ring-fingers"],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[]),
-        result: "{index, finger: {index, start, id, address}}",
-        doc: "Recomputes the next entry of the finger table.",
-        run: Run::Board {
-            call: |_| Ok(Call::FixFingers),
-            result: |_, _, reply| match reply {
-                Reply::FingerFixed(finger) => json(&FingerFixed {
-                    index: finger.index,
-                    finger: FingerRow::from(&finger),
-                }),
-                _ => Err(unexpected_reply()),
-            },
-        },
-    },
-    Method {
-        name: "ring_notify",
-        aliases: &["ring-notify"],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[Param::required("node", "a board's ip:port")]),
-        result: "{accepted, predecessor}",
-        doc: "Notifies this board that the board at that address may be its predecessor.",
-        run: Run::Board {
-            call: |args| {
-                Ok(Call::Notify {
-                    node: args.address("node")?,
-                })
-            },
-            result: |_, _, reply| match &reply {
-                Reply::Notified {
-                    accepted,
-                    predecessor,
-                } => json(&Notified {
-                    accepted: *accepted,
-                    predecessor: predecessor.into(),
-                }),
-                _ => Err(unexpected_reply()),
-            },
-        },
-    },
-    Method {
-        name: "get_ring_fingers",
-        aliases: &["get-ring-fingers"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(&[]),
-        result: "{predecessor, successors, fingers: [{index, start, id, address}]}",
-        doc: "Shows predecessor, successors and finger table.",
-        run: Run::Board {
-            call: |_| Ok(Call::Fingers),
-            result: |_, _, reply| fingers_result(&reply),
-        },
-    },
-    Method {
-        name: "find_ring_successor",
-        aliases: &["find-ring-successor"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(TARGET),
-        result: LOOKUP,
-        doc: "Finds the successor of a ring position or the primary of a key; without either, this \
-             board's own successor.",
-        run: Run::Board {
-            call: |args| target(args).map(Call::FindSuccessor),
-            result: |_, args, reply| lookup_result(args, &reply),
-        },
-    },
-    Method {
-        name: "find_ring_predecessor",
-        aliases: &["find-ring-predecessor"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(TARGET),
-        result: LOOKUP,
-        doc: "Finds the predecessor of a ring position or a key; without either, this board's own \
-             predecessor.",
-        run: Run::Board {
-            call: |args| target(args).map(Call::FindPredecessor),
-            result: |_, args, reply| lookup_result(args, &reply),
-        },
-    },
-    Method {
-        name: "remove_node",
-        aliases: &["remove-node"],
-        reads: false,
-        scope: Scope::Admin,
-        takes: Takes::Params(&[Param::required("node", "a board's id, 64 hex digits")]),
-        result: "{forgotten}",
-        doc: "Permanently removes an offline board from the ring.",
-        run: Run::Board {
-            call: |args| {
-                Ok(Call::Forget {
-                    id: args.id_required("node")?,
-                })
-            },
-            result: |_, args, reply| match reply {
-                Reply::Done => json(&Removed {
-                    forgotten: args.id_required("node")?,
-                }),
-                _ => Err(unexpected_reply()),
-            },
-        },
-    },
-];
-
-#[derive(Serialize)]
-struct Count {
-    count: usize,
+methods! {
+    /// Joins the ring of the board at that address.
+    join_ring: Admin, Board, Changes, Plain;
+    /// Leaves the ring, by default after handing over all data.
+    leave_ring: Admin, Board, Changes, Plain;
+    /// Runs one round of stabilisation now.
+    stabilize_ring: Admin, Board, Changes, Plain;
+    /// Recomputes the whole finger table.
+    init_ring_fingers: Admin, Board, Changes, Plain;
+    /// Recomputes the next entry of the finger table.
+    fix_ring_fingers: Admin, Board, Changes, Plain;
+    /// Notifies this board that the board at that address may be its predecessor.
+    ring_notify: Admin, Board, Changes, Plain;
+    /// Shows predecessor, successors and finger table.
+    get_ring_fingers: Read, Board, Reads, Plain;
+    /// Finds the successor of a ring position or the primary of a key; without either, this board's
+    /// own successor.
+    find_ring_successor: Read, Board, Reads, Plain;
+    /// Finds the predecessor of a ring position or a key; without either, this board's own
+    /// predecessor.
+    find_ring_predecessor: Read, Board, Reads, Plain;
+    /// Permanently removes an offline board from the ring.
+    remove_node: Admin, Board, Changes, Plain;
 }
 
-#[derive(Serialize)]
-struct FingerFixed {
-    index: u32,
-    finger: FingerRow,
-}
-
-#[derive(Serialize)]
-struct Notified<'a> {
-    accepted: bool,
-    predecessor: Node<'a>,
-}
-
-#[derive(Serialize)]
-struct Removed {
-    forgotten: Id,
-}
-
-fn leave_call(args: &Args<'_>) -> Result<Call, Failure> {
-    match args.text_of("mode")?.as_deref() {
-        None | Some("orderly") => Ok(Call::Leave(LeaveMode::Orderly)),
-        Some("immediate") => Ok(Call::Leave(LeaveMode::Immediate)),
-        Some(_) => Err(Failure::params(
-            "parameter 'mode' must be \"orderly\" or \"immediate\"; leave it out for \"orderly\"",
-        )),
+params! {
+    /// The board to join.
+    struct Join {
+        /// a member's ip:port
+        sponsoring_node: SocketAddr,
     }
 }
 
-fn target(args: &Args<'_>) -> Result<Option<Target>, Failure> {
-    match (args.id("id")?, args.key("key")?) {
-        (None, None) => Ok(None),
-        (Some(id), None) => Ok(Some(Target::Id(id))),
-        (None, Some(key)) => Ok(Some(Target::Key(key))),
-        (Some(_), Some(_)) => Err(Failure::params(
-            "a lookup takes 'id' or 'key', not both; leave one out",
-        )),
+params! {
+    /// The way to leave.
+    struct Leave {
+        /// "orderly" or "immediate"
+        mode: Option<String>,
     }
 }
 
-fn lookup_result(args: &Args<'_>, reply: &Reply) -> Outcome {
-    #[derive(Serialize)]
-    struct Lookup<'a> {
-        #[serde(flatten)]
-        node: Node<'a>,
-        hops: usize,
-        path: &'a [Id],
-        #[serde(skip_serializing_if = "Option::is_none")]
-        point: Option<Id>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        copies: Option<Vec<Node<'a>>>,
+params! {
+    /// A possible predecessor.
+    struct Notify {
+        /// a board's ip:port
+        node: SocketAddr,
     }
+}
+
+params! {
+    /// A position on the ring.
+    struct Position {
+        /// a key whose primary to find
+        key: Option<Key>,
+        /// a position on the ring, 64 hex digits, instead of key
+        id: Option<Id>,
+    }
+}
+
+params! {
+    /// A board.
+    pub(super) struct OfNode {
+        /// a board's id, 64 hex digits
+        node: Id,
+    }
+}
+
+/// A board, as it appears in lookups.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Node {
+    pub id: String,
+    pub name: Option<String>,
+    pub address: Option<String>,
+    pub alive: bool,
+}
+
+/// One row of the finger table.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Finger {
+    pub index: u32,
+    pub start: String,
+    pub id: String,
+    pub address: Option<String>,
+}
+
+/// The result of `join_ring`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Joined {
+    pub id: String,
+    pub predecessor: Node,
+    pub successors: Vec<Node>,
+}
+
+/// The result of `leave_ring`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Left {
+    /// The number of items that were handed over.
+    pub transferred: u64,
+    /// The boards that have received them.
+    pub to: Vec<String>,
+}
+
+/// The result of `stabilize_ring`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Stabilized {
+    pub successor: Option<Node>,
+    pub successors: Vec<Node>,
+    pub changed: bool,
+}
+
+/// The result of `init_ring_fingers`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct FingerCount {
+    pub count: usize,
+}
+
+/// The result of `fix_ring_fingers`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct FingerFixed {
+    pub index: u32,
+    pub finger: Finger,
+}
+
+/// The result of `ring_notify`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Notified {
+    pub accepted: bool,
+    pub predecessor: Node,
+}
+
+/// The result of `get_ring_fingers`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Fingers {
+    pub predecessor: Node,
+    pub successors: Vec<Node>,
+    pub fingers: Vec<Finger>,
+}
+
+/// The board that a lookup has found, and the way there.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Lookup {
+    #[serde(flatten)]
+    pub node: Node,
+    pub hops: usize,
+    pub path: Vec<String>,
+    /// For a key: its position.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point: Option<String>,
+    /// For a key: its replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<Vec<Node>>,
+}
+
+/// The result of `remove_node`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Forgotten {
+    pub forgotten: String,
+}
+
+impl From<&NodeRef> for Node {
+    fn from(node: &NodeRef) -> Self {
+        Node {
+            id: node.id.to_string(),
+            name: node.name.as_ref().map(ToString::to_string),
+            address: node.endpoint.map(|it| it.to_string()),
+            alive: node.alive,
+        }
+    }
+}
+
+impl From<&call::Finger> for Finger {
+    fn from(finger: &call::Finger) -> Self {
+        Finger {
+            index: finger.index,
+            start: finger.start.to_string(),
+            id: finger.node.id.to_string(),
+            address: finger.node.endpoint.map(|it| it.to_string()),
+        }
+    }
+}
+
+async fn join_ring(calls: Calls<'_>, params: Join, context: &CallContext) -> Outcome<Joined> {
+    let sponsor = params.sponsoring_node;
+    let Reply::Joined {
+        id,
+        predecessor,
+        successors,
+    } = calls.call(Call::Join { sponsor }, context).await?
+    else {
+        return Err(unexpected_reply());
+    };
+    Ok(Joined {
+        id: id.to_string(),
+        predecessor: Node::from(&predecessor),
+        successors: nodes(&successors),
+    })
+}
+
+async fn leave_ring(calls: Calls<'_>, params: Leave, context: &CallContext) -> Outcome<Left> {
+    let reason =
+        "parameter 'mode' must be \"orderly\" or \"immediate\"; leave it out for \"orderly\"";
+    let mode = match params.mode.as_deref() {
+        None | Some("orderly") => LeaveMode::Orderly,
+        Some("immediate") => LeaveMode::Immediate,
+        Some(_) => return Err(Failure::params(reason)),
+    };
+    let Reply::Left { transferred, to } = calls.call(Call::Leave(mode), context).await? else {
+        return Err(unexpected_reply());
+    };
+    Ok(Left {
+        transferred,
+        to: texts(to),
+    })
+}
+
+async fn stabilize_ring(calls: Calls<'_>, (): (), context: &CallContext) -> Outcome<Stabilized> {
+    let Reply::Stabilized {
+        successors,
+        changed,
+    } = calls.call(Call::Stabilize, context).await?
+    else {
+        return Err(unexpected_reply());
+    };
+    Ok(Stabilized {
+        successor: successors.first().map(Node::from),
+        successors: nodes(&successors),
+        changed,
+    })
+}
+
+async fn init_ring_fingers(
+    calls: Calls<'_>,
+    (): (),
+    context: &CallContext,
+) -> Outcome<FingerCount> {
+    match calls.call(Call::InitFingers, context).await? {
+        Reply::FingersInitialized { count } => Ok(FingerCount { count }),
+        _ => Err(unexpected_reply()),
+    }
+}
+
+async fn fix_ring_fingers(calls: Calls<'_>, (): (), context: &CallContext) -> Outcome<FingerFixed> {
+    let Reply::FingerFixed(finger) = calls.call(Call::FixFingers, context).await? else {
+        return Err(unexpected_reply());
+    };
+    Ok(FingerFixed {
+        index: finger.index,
+        finger: Finger::from(&finger),
+    })
+}
+
+async fn ring_notify(calls: Calls<'_>, params: Notify, context: &CallContext) -> Outcome<Notified> {
+    let call = Call::Notify { node: params.node };
+    let Reply::Notified {
+        accepted,
+        predecessor,
+    } = calls.call(call, context).await?
+    else {
+        return Err(unexpected_reply());
+    };
+    Ok(Notified {
+        accepted,
+        predecessor: Node::from(&predecessor),
+    })
+}
+
+async fn get_ring_fingers(calls: Calls<'_>, (): (), context: &CallContext) -> Outcome<Fingers> {
+    let Reply::Fingers {
+        predecessor,
+        successors,
+        fingers,
+    } = calls.call(Call::Fingers, context).await?
+    else {
+        return Err(unexpected_reply());
+    };
+    Ok(Fingers {
+        predecessor: Node::from(&predecessor),
+        successors: nodes(&successors),
+        fingers: fingers.iter().map(Finger::from).collect(),
+    })
+}
+
+async fn find_ring_successor(
+    calls: Calls<'_>,
+    params: Position,
+    context: &CallContext,
+) -> Outcome<Lookup> {
+    look_up(calls, Call::FindSuccessor, params, context).await
+}
+
+async fn find_ring_predecessor(
+    calls: Calls<'_>,
+    params: Position,
+    context: &CallContext,
+) -> Outcome<Lookup> {
+    look_up(calls, Call::FindPredecessor, params, context).await
+}
+
+async fn remove_node(
+    calls: Calls<'_>,
+    params: OfNode,
+    context: &CallContext,
+) -> Outcome<Forgotten> {
+    let id = params.node;
+    calls.call(Call::Forget { id }, context).await?;
+    Ok(Forgotten {
+        forgotten: id.to_string(),
+    })
+}
+
+async fn look_up(
+    calls: Calls<'_>,
+    call: fn(Option<Target>) -> Call,
+    params: Position,
+    context: &CallContext,
+) -> Outcome<Lookup> {
+    if params.id.is_some() && params.key.is_some() {
+        let reason = "a lookup takes 'id' or 'key', not both; leave one out";
+        return Err(Failure::params(reason));
+    }
+    let point = params.key.as_ref().map(Key::point);
+    let target = params.id.map(Target::Id).or(params.key.map(Target::Key));
     let Reply::Lookup {
         node,
         path,
         hops,
         copies,
-    } = reply
+    } = calls.call(call(target), context).await?
     else {
         return Err(unexpected_reply());
     };
-    let key = args.key("key")?;
-    json(&Lookup {
-        node: node.into(),
-        hops: *hops,
-        path,
-        point: key.as_ref().map(Key::point),
-        copies: key.is_some().then(|| nodes(copies)),
+    Ok(Lookup {
+        node: Node::from(&node),
+        hops,
+        path: texts(path),
+        point: point.map(|it| it.to_string()),
+        copies: point.map(|_| nodes(&copies)),
     })
 }
 
-fn join_result(reply: &Reply) -> Outcome {
-    #[derive(Serialize)]
-    struct Joined<'a> {
-        id: Id,
-        predecessor: Node<'a>,
-        successors: Vec<Node<'a>>,
-    }
-    match reply {
-        Reply::Joined {
-            id,
-            predecessor,
-            successors,
-        } => json(&Joined {
-            id: *id,
-            predecessor: predecessor.into(),
-            successors: nodes(successors),
-        }),
-        _ => Err(unexpected_reply()),
-    }
-}
-
-fn leave_result(reply: &Reply) -> Outcome {
-    #[derive(Serialize)]
-    struct Left<'a> {
-        transferred: u64,
-        to: &'a [Id],
-    }
-    match reply {
-        Reply::Left { transferred, to } => json(&Left {
-            transferred: *transferred,
-            to,
-        }),
-        _ => Err(unexpected_reply()),
-    }
-}
-
-fn stabilize_result(reply: &Reply) -> Outcome {
-    #[derive(Serialize)]
-    struct Stabilized<'a> {
-        successor: Option<Node<'a>>,
-        successors: Vec<Node<'a>>,
-        changed: bool,
-    }
-    match reply {
-        Reply::Stabilized {
-            successors,
-            changed,
-        } => json(&Stabilized {
-            successor: successors.first().map(Node::from),
-            successors: nodes(successors),
-            changed: *changed,
-        }),
-        _ => Err(unexpected_reply()),
-    }
-}
-
-fn fingers_result(reply: &Reply) -> Outcome {
-    #[derive(Serialize)]
-    struct Fingers<'a> {
-        predecessor: Node<'a>,
-        successors: Vec<Node<'a>>,
-        fingers: Vec<FingerRow>,
-    }
-    match reply {
-        Reply::Fingers {
-            predecessor,
-            successors,
-            fingers,
-        } => json(&Fingers {
-            predecessor: predecessor.into(),
-            successors: nodes(successors),
-            fingers: fingers.iter().map(FingerRow::from).collect(),
-        }),
-        _ => Err(unexpected_reply()),
-    }
+fn nodes(nodes: &[NodeRef]) -> Vec<Node> {
+    nodes.iter().map(Node::from).collect()
 }

@@ -1,165 +1,379 @@
-//! The status methods: echo, node, cluster and network state, configuration and statistics.
+//! The status methods: echo, node, cluster and network state, events and configuration.
 //!
 //! Names and results follow Round, with additional members.
 
-use serde::Serialize;
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
-use crate::Environment;
-use crate::journal::Entry;
 use roundel_base::access::Access;
-use roundel_base::call::{Call, Overview, Reply};
-use roundel_base::endpoint::{Name, SocketAddr};
+use roundel_base::call::{MemberView, Overview};
+use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
+use roundel_base::member::Standing;
+use roundel_base::mount::Mount;
 
-use super::ServiceMethod;
-use super::argument::Args;
 use super::label::labels;
-use super::shape::{
-    ClusterRow, FingerprintRow, NodeStateRow, OwnRow, StatsRow, json, unexpected_reply,
-};
-use super::{Method, Outcome, Param, Run, Scope, Takes};
+use super::result::{is_default, millis, texts};
+use super::{Calls, Outcome};
+use crate::context::CallContext;
+use crate::journal::{Entry, Journal};
+use crate::update::Image;
+use crate::{Environment, Service, methods, params};
 
-/// Defines a method without parameters that renders the overview.
-const fn view(
-    name: &'static str,
-    aliases: &'static [&'static str],
-    result: &'static str,
-    doc: &'static str,
-    show: fn(&Environment, &Args<'_>, Reply) -> Outcome,
-) -> Method {
-    Method {
-        name,
-        aliases,
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(&[]),
-        result,
-        doc,
-        run: Run::Board {
-            call: |_| Ok(Call::Overview),
-            result: show,
-        },
+methods! {
+    /// Returns its parameters unchanged.
+    echo: Read, Ring, Reads, Plain;
+    /// Shows this board's identity and state.
+    get_node_state: Read, Board, Reads, Plain;
+    /// Shows the boards of this board's cluster.
+    get_cluster_state: Read, Board, Reads, Plain;
+    /// Shows every cluster that this board has discovered on the LAN.
+    get_network_state: Read, Board, Reads, Plain;
+    /// Shows recent events in the ring, as observed by this board since it started.
+    get_node_events: Read, Ring, Reads, Plain;
+    /// Shows the configuration this board runs with.
+    get_node_config: Read, Ring, Reads, Plain;
+}
+
+params! {
+    /// The events to skip.
+    struct After {
+        /// an event's sequence number
+        after: Option<u64>,
     }
 }
 
-/// The status methods.
-pub(super) const METHODS: &[Method] = &[
-    Method {
-        name: "echo",
-        aliases: &[],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Anything,
-        result: "the parameters",
-        doc: "Returns its parameters unchanged.",
-        run: Run::Here(|_, args| {
-            Ok(args
-                .text()
-                .map_or_else(|| RawValue::NULL.to_owned(), |params| params.to_raw()))
-        }),
-    },
-    view(
-        "get_node_state",
-        &["get-node-state"],
-        "{name, version, cluster, hash, addr, port, state, access, members, fingerprint, \
-         medium?, clock_set, activity, waiting_to_join?, problems, image?}",
-        "Shows this board's identity and state.",
-        |env, _, reply| with_overview(reply, |overview| render_view(View::Node, env, overview)),
-    ),
-    view(
-        "get_cluster_state",
-        &["get-cluster-state"],
-        "{cluster: {name, id, settled, copies, points, mode, access, private?, nodes: […], \
-         labels?}}",
-        "Shows the boards of this board's cluster.",
-        |env, _, reply| with_overview(reply, |overview| render_view(View::Cluster, env, overview)),
-    ),
-    view(
-        "get_network_state",
-        &["get-network-state"],
-        "{clusters: [{name, nodes: […]}]}",
-        "Shows every cluster that this board has discovered on the LAN.",
-        |env, _, reply| with_overview(reply, |overview| network(overview, &(env.discovered)())),
-    ),
-    view(
-        "get_node_stats",
-        &["get-node-stats"],
-        "{hash, name, uptime_ms, state, items, …, safe_to_unplug, problems, store, counters}",
-        "Shows this board's statistics and problems.",
-        |env, _, reply| with_overview(reply, |overview| render_view(View::Stats, env, overview)),
-    ),
-    Method {
-        name: "get_node_events",
-        aliases: &["get-node-events"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(&[Param::optional("after", "an event's sequence number")]),
-        result: "{events: [{number, uptime_ms, time_ms, event, node, text, name?}]}",
-        doc: "Shows recent events in the ring, as observed by this board since it started.",
-        run: Run::Service(ServiceMethod::GetNodeEvents),
-    },
-    Method {
-        name: "get_node_config",
-        aliases: &["get-node-config"],
-        reads: true,
-        scope: Scope::Read,
-        takes: Takes::Params(&[]),
-        result: "the configuration",
-        doc: "Shows the configuration this board runs with.",
-        run: Run::Here(|env, _| Ok(env.config.clone())),
-    },
-];
-
-/// A view of the board's state that both a method and the page's feed return.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum View {
-    /// The result of `get_node_state`.
-    Node,
-    /// The result of `get_cluster_state`.
-    Cluster,
-    /// The result of `get_node_stats`.
-    Stats,
+/// A board, as Round's node state describes it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Node {
+    pub name: Option<String>,
+    pub version: Option<String>,
+    pub cluster: String,
+    /// The board's id.
+    pub hash: String,
+    pub addr: Option<String>,
+    pub port: Option<u16>,
+    pub state: String,
 }
 
-impl View {
-    /// Returns the name of its event in the feed.
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            View::Node => "node",
-            View::Cluster => "cluster",
-            View::Stats => "stats",
+/// The result of `get_node_state`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct NodeState {
+    #[serde(flatten)]
+    pub node: Node,
+    /// The ring's access level.
+    pub access: String,
+    /// The number of members, including this board.
+    pub members: usize,
+    /// Six digits like `123 456`, which all boards of a paired ring display.
+    pub fingerprint: Option<String>,
+    /// The reason why there is no fingerprint although one is needed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fingerprint_note: Option<String>,
+    /// The mount that holds the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<Value>")]
+    pub medium: Option<Mount>,
+    pub clock_set: bool,
+    pub activity: String,
+    /// The board is alone, and waits until a ring on the LAN accepts it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub waiting_to_join: bool,
+    /// Problems found at startup.
+    pub problems: Vec<Value>,
+    /// The image, if the board was booted from one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<Image>,
+}
+
+/// The result of `get_cluster_state`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterState {
+    pub cluster: Cluster,
+}
+
+/// The ring as one of its boards sees it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Cluster {
+    pub name: String,
+    pub id: Option<String>,
+    /// Whether no board is joining or leaving.
+    pub settled: bool,
+    pub copies: Option<u8>,
+    pub points: Option<u32>,
+    /// "full": `nodes` lists all boards. "partial": only the neighbours of this one.
+    pub mode: Option<String>,
+    pub access: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub private: bool,
+    /// The voters of the strong keys, once a strong key has been used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub strong: Option<Voters>,
+    pub nodes: Vec<Member>,
+    /// The labels of boards, by id.
+    #[serde(skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<String, String>,
+}
+
+/// The voters of the strong keys.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Voters {
+    pub deciding: bool,
+    pub leader: Option<String>,
+    pub voters: Vec<String>,
+    pub absent: Vec<String>,
+}
+
+/// A board of the roster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Member {
+    #[serde(flatten)]
+    pub node: Node,
+    pub standing: String,
+    pub alive: bool,
+    pub suspect: bool,
+    /// The time since `alive` last changed.
+    pub for_ms: u64,
+    pub boot: u64,
+    pub location: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub giving_up: Option<Removal>,
+    /// The address at which another board ran with a clone of this member's SD card.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clone: Option<String>,
+}
+
+/// The progress of the vote to remove an offline board.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Removal {
+    pub after_ms: u64,
+    pub votes: usize,
+    pub present: usize,
+    pub needed: usize,
+}
+
+/// The result of `get_network_state`: this board's cluster first, then the others by name.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct NetworkState {
+    pub clusters: Vec<DiscoveredCluster>,
+}
+
+/// The boards with one cluster name.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DiscoveredCluster {
+    pub name: String,
+    pub nodes: Vec<Node>,
+}
+
+/// The result of `get_node_events`.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Events {
+    events: Vec<Event>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Event {
+    #[serde(flatten)]
+    entry: Entry,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+}
+
+impl Node {
+    fn of_member(overview: &Overview, member: &MemberView) -> Self {
+        Node {
+            name: member.name.as_ref().map(ToString::to_string),
+            version: member.version.as_deref().map(Into::into),
+            cluster: overview.cluster_name.to_string(),
+            hash: member.id.to_string(),
+            addr: member.endpoint.map(|it| it.ip().to_string()),
+            port: member.endpoint.map(|it| it.port()),
+            state: member.state().as_str().into(),
+        }
+    }
+
+    fn of_own(overview: &Overview) -> Self {
+        let member = overview.members.iter().find(|it| it.id == overview.id);
+        let version = member.and_then(|it| it.version.as_deref());
+        Node {
+            name: Some(overview.name.to_string()),
+            version: Some(version.unwrap_or(env!("CARGO_PKG_VERSION")).into()),
+            cluster: overview.cluster_name.to_string(),
+            hash: overview.id.to_string(),
+            addr: Some(overview.endpoint.ip().to_string()),
+            port: Some(overview.endpoint.port()),
+            state: overview.state.as_str().into(),
         }
     }
 }
 
-/// Writes a view as JSON.
-pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) -> Outcome {
-    #[derive(Serialize)]
-    struct State<'a> {
-        cluster: ClusterRow<'a>,
+impl NodeState {
+    pub(crate) fn new(env: &Environment, overview: &Overview) -> Self {
+        let access = env.entrance.keys.borrow().access;
+        NodeState {
+            node: Node::of_own(overview),
+            access: access.as_str().into(),
+            members: overview.members.len().max(1),
+            fingerprint: overview.fingerprint.digits().map(|it| it.to_string()),
+            fingerprint_note: overview.fingerprint.note(),
+            medium: env.medium.clone(),
+            clock_set: (env.entrance.is_clock_set)(),
+            activity: overview.activity.as_str().into(),
+            waiting_to_join: is_waiting_to_join(env, overview),
+            problems: env.system_problems().iter().map(|it| json!(it)).collect(),
+            image: env.installer.image(),
+        }
     }
-    let access = env.entrance.keys.borrow().access;
-    match view {
-        View::Node => json(&NodeStateRow {
-            own: Some(OwnRow {
-                access: access.as_str(),
-                members: overview.members.len().max(1),
-                fingerprint: FingerprintRow::new(&overview.fingerprint),
-                medium: env.medium.as_ref(),
-                problems: &env.system_problems(),
-                clock_set: (env.entrance.is_clock_set)(),
-                activity: overview.activity.as_str(),
-                waiting_to_join: is_waiting_to_join(env, overview),
-                image: env.installer.image(),
+}
+
+impl ClusterState {
+    pub(crate) fn new(env: &Environment, overview: &Overview) -> Self {
+        let (ring, strong) = (overview.cluster.as_ref(), &overview.strong);
+        let labels = labels(&env.program.borrow()).into_iter();
+        let cluster = Cluster {
+            name: overview.cluster_name.to_string(),
+            id: ring.map(|it| it.id.to_string()),
+            settled: overview.settled,
+            copies: ring.map(|it| it.copies),
+            points: ring.map(|it| it.points),
+            mode: ring.map(|it| it.mode.as_str().into()),
+            access: env.entrance.keys.borrow().access.as_str().into(),
+            private: overview.is_private,
+            strong: (!strong.voters.is_empty()).then(|| Voters {
+                deciding: strong.can_decide,
+                leader: strong.leader.map(|it| it.to_string()),
+                voters: texts(&strong.voters),
+                absent: texts(&strong.absent),
             }),
-            ..node_state(overview)
-        }),
-        View::Cluster => json(&State {
-            cluster: ClusterRow::new(overview, access, labels(&env.program.borrow())),
-        }),
-        View::Stats => json(&StatsRow::new(overview, env)),
+            nodes: Vec::from_iter(overview.members.iter().map(|it| Member::new(overview, it))),
+            labels: labels.map(|(id, label)| (id.to_string(), label)).collect(),
+        };
+        ClusterState { cluster }
     }
+}
+
+impl Member {
+    fn new(overview: &Overview, member: &MemberView) -> Self {
+        Member {
+            node: Node::of_member(overview, member),
+            standing: standing(member.standing).into(),
+            alive: member.alive,
+            suspect: member.suspect,
+            for_ms: millis(member.for_time),
+            boot: member.boot,
+            location: (member.endpoint).map(|it| format!("http://{it}/description.xml")),
+            giving_up: member.giving_up.map(|it| Removal {
+                after_ms: millis(it.after),
+                votes: it.votes,
+                present: it.present,
+                needed: it.needed,
+            }),
+            clone: member.clone.map(|it| it.to_string()),
+        }
+    }
+}
+
+impl Events {
+    pub(crate) fn new(journal: &Journal, entries: Vec<Entry>) -> Self {
+        let name_of = |entry: &Entry| Some(journal.name_of(&entry.node?)?.to_string());
+        let events = entries.into_iter().map(|entry| Event {
+            name: name_of(&entry),
+            entry,
+        });
+        Events {
+            events: events.collect(),
+        }
+    }
+}
+
+async fn echo(_: &Environment, params: Box<RawValue>, _: &CallContext) -> Outcome {
+    Ok(params)
+}
+
+async fn get_node_state(calls: Calls<'_>, (): (), context: &CallContext) -> Outcome<NodeState> {
+    Ok(NodeState::new(
+        calls.env(),
+        &*calls.overview(context).await?,
+    ))
+}
+
+async fn get_cluster_state(
+    calls: Calls<'_>,
+    (): (),
+    context: &CallContext,
+) -> Outcome<ClusterState> {
+    Ok(ClusterState::new(
+        calls.env(),
+        &*calls.overview(context).await?,
+    ))
+}
+
+async fn get_network_state(
+    calls: Calls<'_>,
+    (): (),
+    context: &CallContext,
+) -> Outcome<NetworkState> {
+    let overview = calls.overview(context).await?;
+    let mut nodes = Vec::from_iter(
+        overview
+            .members
+            .iter()
+            .map(|it| Node::of_member(&overview, it)),
+    );
+    if nodes.is_empty() {
+        nodes.push(Node::of_own(&overview));
+    }
+    let name = overview.cluster_name.to_string();
+    let mut clusters = vec![DiscoveredCluster { name, nodes }];
+    let mut boards = (calls.env().discovered)();
+    boards.sort();
+    for (cluster, id, endpoint) in boards {
+        let node = Node {
+            cluster: cluster.to_string(),
+            hash: id.to_string(),
+            addr: Some(endpoint.ip().to_string()),
+            port: Some(endpoint.port()),
+            state: "unknown".into(),
+            ..Node::default()
+        };
+        match clusters.iter_mut().find(|it| it.name == node.cluster) {
+            Some(known) if known.nodes.iter().any(|it| it.hash == node.hash) => {}
+            Some(known) => known.nodes.push(node),
+            None => clusters.push(DiscoveredCluster {
+                name: node.cluster.clone(),
+                nodes: vec![node],
+            }),
+        }
+    }
+    Ok(NetworkState { clusters })
+}
+
+async fn get_node_events(
+    service: &Service,
+    params: After,
+    context: &CallContext,
+) -> Outcome<Events> {
+    let hides_names = service.publication().restricts(context.caller);
+    let journal = &service.env().journal;
+    Ok(Events::new(
+        journal,
+        journal.read(params.after.unwrap_or(0), hides_names),
+    ))
+}
+
+async fn get_node_config(env: &Environment, (): (), _: &CallContext) -> Outcome {
+    Ok(env.config.clone())
 }
 
 /// Returns whether a board without a confirmed cluster key is alone, although it has discovered
@@ -187,109 +401,14 @@ pub fn awaits_admission(env: &Environment, overview: &Overview) -> bool {
     overview.admission.is_asking && (env.discovered)().iter().any(is_outside)
 }
 
-/// Implements `get_node_events`. With `hides_names`, no event names a key or a bucket.
-pub(crate) fn node_events(env: &Environment, args: &super::Args<'_>, hides_names: bool) -> Outcome {
-    let after = args.number("after", 0, u64::MAX)?.unwrap_or_default();
-    events(&env.journal, &env.journal.read(after, hides_names))
-}
-
-/// Renders the result of `get_node_events`.
-pub(crate) fn events(journal: &crate::journal::Journal, entries: &[Entry]) -> Outcome {
-    #[derive(Serialize)]
-    struct Row<'a> {
-        #[serde(flatten)]
-        entry: &'a Entry,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        name: Option<String>,
+/// Returns the JSON name of a roster state.
+pub(crate) fn standing(standing: Standing) -> &'static str {
+    match standing {
+        Standing::Joining => "joining",
+        Standing::Member => "member",
+        Standing::Leaving => "leaving",
+        Standing::Left => "left",
+        Standing::Forgotten => "forgotten",
+        Standing::Diskless => "diskless",
     }
-    #[derive(Serialize)]
-    struct Events<'a> {
-        events: Vec<Row<'a>>,
-    }
-    let name_of = |entry: &Entry| Some(journal.name_of(&entry.node?)?.to_string());
-    let events = entries
-        .iter()
-        .map(|entry| Row {
-            entry,
-            name: name_of(entry),
-        })
-        .collect();
-    json(&Events { events })
-}
-
-fn with_overview(reply: Reply, show: impl FnOnce(&Overview) -> Outcome) -> Outcome {
-    match reply {
-        Reply::Overview(overview) => show(&overview),
-        _ => Err(unexpected_reply()),
-    }
-}
-
-fn node_state(overview: &Overview) -> NodeStateRow<'_> {
-    let this = overview.members.iter().find(|m| m.id == overview.id);
-    NodeStateRow {
-        name: Some(overview.name.as_str()),
-        version: Some(
-            this.and_then(|member| member.version.as_deref())
-                .unwrap_or(env!("CARGO_PKG_VERSION")),
-        ),
-        cluster: overview.cluster_name.as_str(),
-        hash: overview.id,
-        addr: Some(overview.endpoint.ip().to_string()),
-        port: Some(overview.endpoint.port()),
-        state: overview.state.as_str(),
-        own: None,
-    }
-}
-
-/// Renders the result of `get_network_state`: this board's cluster first, then the others by name.
-fn network(overview: &Overview, discovered: &[(Name, Id, SocketAddr)]) -> Outcome {
-    #[derive(Serialize)]
-    struct Network<'a> {
-        clusters: Vec<Cluster<'a>>,
-    }
-    #[derive(Serialize)]
-    struct Cluster<'a> {
-        name: &'a str,
-        nodes: Vec<NodeStateRow<'a>>,
-    }
-    let mut nodes: Vec<_> = overview
-        .members
-        .iter()
-        .map(|member| NodeStateRow::of_member(overview, member))
-        .collect();
-    if nodes.is_empty() {
-        nodes.push(node_state(overview));
-    }
-    let mut clusters = vec![Cluster {
-        name: overview.cluster_name.as_str(),
-        nodes,
-    }];
-    let mut boards: Vec<_> = discovered.iter().collect();
-    boards.sort();
-    for (cluster, id, endpoint) in boards {
-        let at = clusters
-            .iter()
-            .position(|known| known.name == cluster.as_str())
-            .unwrap_or_else(|| {
-                clusters.push(Cluster {
-                    name: cluster.as_str(),
-                    nodes: Vec::new(),
-                });
-                clusters.len() - 1
-            });
-        if clusters[at].nodes.iter().any(|node| node.hash == *id) {
-            continue;
-        }
-        clusters[at].nodes.push(NodeStateRow {
-            name: None,
-            version: None,
-            cluster: cluster.as_str(),
-            hash: *id,
-            addr: Some(endpoint.ip().to_string()),
-            port: Some(endpoint.port()),
-            state: "unknown",
-            own: None,
-        });
-    }
-    json(&Network { clusters })
 }

@@ -16,7 +16,7 @@
 mod definition;
 mod format;
 mod ledger;
-mod method;
+pub mod method;
 mod outbox;
 mod problem;
 mod round;

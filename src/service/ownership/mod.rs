@@ -8,7 +8,7 @@
 //! | `upkeep` | closes and confirms a ring that has an owner's data, but no confirmed cluster key |
 //! | `published` | the keys that unauthenticated clients may read, and their refused reads |
 
-mod published;
+pub mod published;
 mod upkeep;
 
 use std::sync::Mutex;
@@ -22,12 +22,14 @@ use roundel_base::access::{Access, Scope};
 use roundel_base::call::{Call, CallError, Unavailability};
 use roundel_base::member::RingMode;
 
+use crate::context::CallContext;
+use crate::failure::Remedy;
+use crate::method::Outcome;
+use crate::method::state::awaits_admission;
+use crate::{Failure, Service};
+
 pub use published::Publication;
 pub use upkeep::run;
-
-use crate::context::CallContext;
-use crate::method::{Outcome, awaits_admission};
-use crate::{Failure, Service};
 
 /// The start of the result of a call that has given the ring its owner.
 pub const CONFIRMED_MARK: &str = r#"{"ring_confirmed":true"#;
@@ -70,7 +72,9 @@ impl Ownership<'_> {
     ) -> Outcome {
         let is_admin = self.0.authorize(context.caller, Scope::Admin).is_ok();
         let result = match run().await {
-            Err(failure) if failure.needs_confirmation && is_admin && context.dry.is_none() => {
+            Err(failure)
+                if failure.remedy == Remedy::Confirm && is_admin && context.dry.is_none() =>
+            {
                 let cluster = self.0.overview().await?.cluster;
                 if cluster.is_some_and(|it| it.mode == RingMode::Partial) {
                     return Err(failure);

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use roundel_base::access::Caller;
 use roundel_base::call::{Call, StrongCall};
@@ -22,9 +22,9 @@ use roundel_base::time::Time;
 
 use crate::call::{Denial, covers_range};
 use crate::context::CallContext;
-use crate::method::{Args, Method, Outcome, encode_result, flag};
+use crate::method::{Method, Outcome, Part, Prefix, Required};
 use crate::setting::{PublishedPrefix, Setting, Table};
-use crate::{Failure, Service};
+use crate::{Failure, Service, methods, params};
 
 /// The prefix that is always published.
 const PUBLIC: &str = "public/";
@@ -114,23 +114,15 @@ impl Publication<'_> {
         }
     }
 
-    /// Checks a method that reads values elsewhere than in the ring's keys.
-    pub(crate) fn check_method(
-        &self,
-        caller: Caller,
-        method: &Method,
-        args: &Args<'_>,
-    ) -> Result<(), Failure> {
-        let parameter = match method.name {
-            _ if !self.restricts(caller) => return Ok(()),
-            "get_registry" | "get_entry" => "key",
-            "list_entries" | "watch_entries" => "prefix",
-            // A proof contains the council's last change, whatever its key.
-            "get_messages" | "get_proof" => return Err(Denial::NeedsOwner.into()),
-            _ => return Ok(()),
-        };
-        let text = args.text_of(parameter)?.unwrap_or_default();
-        Ok(self.check_prefix(caller, &text)?)
+    /// Checks that a caller may read what can reveal any key.
+    ///
+    /// # Errors
+    /// [`Denial::NeedsOwner`].
+    pub fn check_unrestricted(&self, caller: Caller) -> Result<(), Denial> {
+        match self.restricts(caller) {
+            true => Err(Denial::NeedsOwner),
+            false => Ok(()),
+        }
     }
 
     /// Returns the prefixes of the recent refused reads at this board.
@@ -148,58 +140,6 @@ impl Publication<'_> {
             prefixes.retain(|it| !self.is_published(it) && !withheld.contains(it));
         }
         prefixes.into_iter().take(REFUSED_MAX).collect()
-    }
-
-    /// Implements `get_published`.
-    pub(crate) fn describe(&self) -> Outcome {
-        encode_result(&json!({"prefixes": self.all()}))
-    }
-
-    /// Implements `set_published`.
-    pub(crate) async fn change(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
-        let (prefix, is_public) = (args.prefix()?, flag(args, "public")?);
-        let (settings, name) = (self.0.settings(), Id::of(prefix.as_bytes()).to_string());
-        let mut others = self.all();
-        others.retain(|it| *it != prefix || it == PUBLIC);
-        match (others.iter().find(|it| prefix.starts_with(*it)), is_public) {
-            (Some(wider), true) if wider == PUBLIC => {}
-            (Some(wider), false) if wider == PUBLIC => {
-                return Err(Failure::params(format!(
-                    "the keys below '{PUBLIC}' are always published; give them other names"
-                )));
-            }
-            (Some(wider), false) => {
-                return Err(Failure::params(format!(
-                    "all keys that begin with {wider:?} are published; make that prefix private"
-                )));
-            }
-            (_, true) if others.len() > PUBLISHED_MAX => {
-                return Err(Failure::params(format!(
-                    "{PUBLISHED_MAX} prefixes are published, which is the limit; make some private"
-                )));
-            }
-            (_, true) => {
-                let prefix = prefix.clone();
-                (settings.set(&name, &PublishedPrefix { prefix }, context)).await?;
-            }
-            (None, false) => {
-                let mut withheld = self.withheld();
-                withheld.prefixes.retain(|it| *it != prefix);
-                withheld.prefixes.insert(0, prefix.clone());
-                withheld.prefixes.retain(|it| it.len() <= REFUSED_BYTES_MAX);
-                withheld.prefixes.truncate(WITHHELD_MAX);
-                self.0.check_confirmed()?;
-                let changes = [
-                    settings.removal::<PublishedPrefix>(&name),
-                    settings.change("", &withheld),
-                ];
-                (self
-                    .0
-                    .define(changes.into_iter().flatten().collect(), context))
-                .await?;
-            }
-        }
-        encode_result(&json!({"prefix": prefix, "public": is_public, "prefixes": self.all()}))
     }
 
     fn all(&self) -> Vec<String> {
@@ -255,6 +195,110 @@ fn prefix_to_offer(text: &str) -> Option<&str> {
     let is_narrow = !STRONG.starts_with(prefix) && prefix != "strong//";
     (is_narrow && prefix.len() <= REFUSED_BYTES_MAX && prefix.chars().all(is_plain))
         .then_some(prefix)
+}
+
+impl<'a> Part<'a> for Publication<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        Publication(service)
+    }
+}
+
+methods! {
+    /// Lists the prefixes of the keys that unauthenticated clients may read.
+    get_published: Read, Ring, Reads, Plain;
+    /// Lets unauthenticated clients read the keys with a prefix, or keeps those private.
+    set_published: Admin, Ring, Changes, Plain;
+}
+
+params! {
+    /// A prefix, and whether to publish it.
+    struct Publish {
+        /// text that the keys begin with
+        prefix: Required<Prefix>,
+        /// true or false
+        public: Required<bool>,
+    }
+}
+
+/// The result of `get_published`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Published {
+    pub prefixes: Vec<String>,
+}
+
+/// The result of `set_published`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct PublishedChange {
+    pub prefix: String,
+    pub prefixes: Vec<String>,
+    pub public: bool,
+}
+
+async fn get_published(
+    publication: Publication<'_>,
+    (): (),
+    _: &CallContext,
+) -> Outcome<Published> {
+    Ok(Published {
+        prefixes: publication.all(),
+    })
+}
+
+async fn set_published(
+    publication: Publication<'_>,
+    params: Publish,
+    context: &CallContext,
+) -> Outcome<PublishedChange> {
+    let (prefix, is_public) = (params.prefix.0.0, params.public.0);
+    let (settings, name) = (
+        publication.0.settings(),
+        Id::of(prefix.as_bytes()).to_string(),
+    );
+    let mut others = publication.all();
+    others.retain(|it| *it != prefix || it == PUBLIC);
+    match (others.iter().find(|it| prefix.starts_with(*it)), is_public) {
+        (Some(wider), true) if wider == PUBLIC => {}
+        (Some(wider), false) if wider == PUBLIC => {
+            return Err(Failure::params(format!(
+                "the keys below '{PUBLIC}' are always published; give them other names"
+            )));
+        }
+        (Some(wider), false) => {
+            return Err(Failure::params(format!(
+                "all keys that begin with {wider:?} are published; make that prefix private"
+            )));
+        }
+        (_, true) if others.len() > PUBLISHED_MAX => {
+            return Err(Failure::params(format!(
+                "{PUBLISHED_MAX} prefixes are published, which is the limit; make some private"
+            )));
+        }
+        (_, true) => {
+            let prefix = prefix.clone();
+            (settings.set(&name, &PublishedPrefix { prefix }, context)).await?;
+        }
+        (None, false) => {
+            let mut withheld = publication.withheld();
+            withheld.prefixes.retain(|it| *it != prefix);
+            withheld.prefixes.insert(0, prefix.clone());
+            withheld.prefixes.retain(|it| it.len() <= REFUSED_BYTES_MAX);
+            withheld.prefixes.truncate(WITHHELD_MAX);
+            publication.0.check_confirmed()?;
+            let changes = [
+                settings.removal::<PublishedPrefix>(&name),
+                settings.change("", &withheld),
+            ];
+            (publication
+                .0
+                .define(changes.into_iter().flatten().collect(), context))
+            .await?;
+        }
+    }
+    Ok(PublishedChange {
+        prefix,
+        prefixes: publication.all(),
+        public: is_public,
+    })
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use roundel_base::program::Kind;
 use roundel_base::time::WallTime;
 use roundel_security::key::Kid;
 
-use super::bucket::KEYS_MAX;
 use super::catalog::{LIMITED, ListedToken, StoredS3Key};
+use super::s3_key::KEYS_MAX;
 use crate::Service;
 use crate::health::Report;
 use crate::setting::Setting;

@@ -14,7 +14,9 @@ use super::route::params_of;
 use super::{Callee, Target};
 use crate::Service;
 use crate::context::CallContext;
-use crate::method::{Args, Outcome, Run, watches_one_key};
+use crate::method::strong::Lock;
+use crate::method::watch::Watch;
+use crate::method::{Args, Outcome, Params};
 
 impl Service {
     /// Runs the callee and then its routes. The caller must be authorised already.
@@ -57,13 +59,9 @@ impl Service {
     /// If the request's method can block, returns its call and whether it watches a single key.
     pub(crate) fn waiting_call(&self, request: &Request<'_>) -> Option<(Call, bool)> {
         let callee = self.resolve(&request.method)?;
-        let Target::BuiltIn(method) = callee.target else {
-            return None;
-        };
-        let (Run::Board { call, .. }, "watch_items" | "take_lock") = (method.run, method.name)
-        else {
-            return None;
-        };
+        let method = callee
+            .built_in()
+            .filter(|it| matches!(it.name, "watch_items" | "take_lock"))?;
         let defaults = callee.alias.as_ref().and_then(|it| it.defaults.as_deref());
         let text = merge(request.params_text, defaults)?;
         let params = Json::parse(&text).ok()?;
@@ -73,9 +71,11 @@ impl Service {
             ..Request::default()
         };
         let args = Args::bind(method, &request).ok()?;
-        let call = call(&args).ok()?;
-        let is_exact = watches_one_key(&call, &args);
-        Some((call, is_exact))
+        if method.name == "take_lock" {
+            return Some((Lock::read(&args).ok()?.into_call().ok()?, false));
+        }
+        let watch = Watch::read(&args).ok()?;
+        Some((watch.to_call().ok()?, watch.exact))
     }
 
     async fn call_target(
@@ -90,7 +90,7 @@ impl Service {
                     .await?
             }
             Target::BuiltIn(method) => match &context.dry {
-                Some(dry) => self.run_dry(dry, method, request, context).await?,
+                Some(dry) => self.simulation(dry).run(method, request, context).await?,
                 None => self.run_method(method, request, context).await?,
             },
         };

@@ -1,5 +1,4 @@
-//! Credentials that an administrator creates on a board: revocable tokens, the cluster key, and an
-//! imported certificate.
+//! Credentials that an administrator creates on a board: revocable tokens, and the cluster key.
 //!
 //! A revocable token is signed like any other, but is valid only while a definition lists its id.
 //! Removing that definition revokes it on every board. The token itself is not stored.
@@ -11,9 +10,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::access::{Access, Caller, Scope};
+use roundel_base::object::BucketName;
 use roundel_proto::object::history::Author;
 use roundel_security::hkdf;
 use roundel_security::key::{ClusterKey, Kid};
@@ -22,17 +23,205 @@ use roundel_wire::jsonrpc::Code;
 
 use super::Reach;
 use super::catalog::{LIMITED, ListedToken, ShareSalt};
-use super::define;
-use super::device::fingerprint;
-use super::method::to_json;
-use crate::certificate::{Chain, PEM_BYTES_MAX, Stored, date, remaining_ms};
+use super::exposure::ExposedSecret;
+use super::hook::{self, HookView};
+use super::method::{OfName, revoke};
 use crate::context::CallContext;
-use crate::method::{Args, Outcome};
+use crate::method::key::Switch;
+use crate::method::result::{Named, is_default};
+use crate::method::{Argument, Outcome, Prefix, Raw};
+use crate::program::DefinitionName;
 use crate::setting::{ProxyTrust, Setting};
-use crate::{Failure, Service};
+use crate::{Failure, Service, methods, params};
 
 /// The longest lifetime of a token that expires: ten years, in seconds.
 const TTL_S_MAX: u64 = 10 * 366 * 86_400;
+
+methods! {
+    /// Creates a token that can be revoked. Only over TLS or on the board itself.
+    create_token: Admin, Ring, ChangesUnlessDry, Secret;
+    /// Revokes a token from create_token.
+    revoke_token: Admin, Ring, ChangesUnlessDry, Plain;
+    /// Ends all share links that exist now.
+    end_shares: Admin, Ring, ChangesUnlessDry, Plain;
+    /// Gives forwarded requests the rights of their proxy's address, or takes those away.
+    set_proxy_trust: Admin, Ring, Changes, Plain;
+    /// Lists tokens, webhooks with their use on this board, and all that a revocation exposed.
+    get_credentials: Admin, Ring, Reads, Plain;
+    /// Returns the text of the file cluster.key. Only over TLS or on the board itself.
+    export_key: Admin, Ring, ChangesUnlessDry, Secret;
+}
+
+params! {
+    /// A token to create.
+    struct NewToken {
+        /// 1 to 64 letters, digits, '-' and '_'
+        name: DefinitionName,
+        /// "read", "write" or "admin"
+        scope: String,
+        /// seconds until it expires; never by default
+        ttl_s: Option<u64> = 1..=TTL_S_MAX,
+        /// limits it to the keys that begin with this text
+        prefix: Option<Prefix>,
+        /// gives it this bucket, or "*" for all, and limits it
+        bucket: Raw as "string",
+    }
+}
+
+/// The result of `create_token`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct IssuedToken {
+    pub name: String,
+    pub token: String,
+}
+
+/// The result of `end_shares`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Ended {
+    pub ended: bool,
+}
+
+/// The result of `set_proxy_trust`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Switched {
+    pub on: bool,
+}
+
+/// The result of `get_credentials`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Credentials {
+    pub exposed: Vec<ExposedSecret>,
+    pub hooks: Vec<HookView>,
+    pub tokens: Vec<TokenView>,
+}
+
+/// A revocable token. A limited one has `prefix` and `bucket`, of which one may be null.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TokenView {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<Option<String>>,
+    pub expires: Option<u64>,
+    pub name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<Option<String>>,
+    /// It was made with an earlier cluster key.
+    #[serde(skip_serializing_if = "is_default")]
+    pub replaced: bool,
+    pub scope: String,
+    pub valid: bool,
+}
+
+/// The result of `export_key`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct KeyText {
+    pub key: String,
+}
+
+async fn create_token(
+    service: &Service,
+    params: NewToken,
+    context: &CallContext,
+) -> Outcome<IssuedToken> {
+    let name = params.name.0;
+    let scope = Scope::from_word(&params.scope).ok_or_else(|| {
+        Failure::params("parameter 'scope' must be \"read\", \"write\" or \"admin\"")
+    })?;
+    let reach = Reach {
+        prefix: params.prefix.map(|it| it.0),
+        bucket: match params.bucket.given().and_then(|it| it.as_string()) {
+            Some(all) if all == Reach::ALL_BUCKETS => Some(all.into_owned()),
+            _ => {
+                Option::<BucketName>::read("bucket", params.bucket.json())?.map(|it| it.to_string())
+            }
+        },
+    };
+    let reach = Some(reach).filter(|it| *it != Reach::default());
+    if reach.is_some() && scope == Scope::Admin {
+        return Err(Failure::params(
+            "an admin token cannot be limited; give the 'scope' \"read\" or \"write\"",
+        ));
+    }
+    let ttl_s = params.ttl_s;
+    if ttl_s.is_some() && !(service.env().entrance.is_clock_set)() {
+        let reason = "the board's clock is not set; create a token that does not expire";
+        return Err(Failure::params(reason));
+    }
+    let expires = ttl_s.map(|ttl_s| service.now().wall.0 / 1_000 + ttl_s);
+    let id = *service
+        .random_secret()
+        .first_chunk()
+        .expect("it has 32 bytes");
+    let token = Token::revocable(&service.confirmed_key()?, id, scope, expires);
+    let listed = ListedToken {
+        name: name.clone(),
+        id: [reach.as_ref().map_or("", |_| LIMITED), &token.id()].concat(),
+        reach,
+        scope,
+        expires,
+    };
+    service.add_credential(&name, &listed, context).await?;
+    Ok(IssuedToken {
+        name: name.to_string(),
+        token: token.to_text().to_string(),
+    })
+}
+
+async fn revoke_token(service: &Service, params: OfName, context: &CallContext) -> Outcome<Named> {
+    revoke::<ListedToken>(service, &params.name, context).await
+}
+
+async fn end_shares(service: &Service, (): (), context: &CallContext) -> Outcome<Ended> {
+    let share_salt = hex::encode(&service.random_secret()[..8]);
+    service
+        .settings()
+        .set("", &ShareSalt { share_salt }, context)
+        .await?;
+    Ok(Ended { ended: true })
+}
+
+async fn set_proxy_trust(service: &Service, params: Switch, _: &CallContext) -> Outcome<Switched> {
+    let is_on = params.on.0;
+    service
+        .failover()
+        .store(is_on.then_some(ProxyTrust {}))
+        .await?;
+    Ok(Switched { on: is_on })
+}
+
+async fn get_credentials(service: &Service, (): (), _: &CallContext) -> Outcome<Credentials> {
+    let exposed = service.secrets().exposure().await.list();
+    let (program, keys) = (service.env().program.borrow().clone(), service.keys());
+    let now_s = service.now().wall.0 / 1_000;
+    let tokens = program.definitions().filter_map(|(slot, definition, _)| {
+        let token = ListedToken::read(slot, definition)?;
+        let key = keys.keyring.as_ref()?.find(&Kid(definition.author.key));
+        let valid = key.is_some() && token.expires.is_none_or(|expires| now_s < expires);
+        let (prefix, bucket) = token.reach.map(|it| (it.prefix, it.bucket)).unzip();
+        Some(TokenView {
+            bucket,
+            expires: token.expires,
+            name: token.name.to_string(),
+            prefix,
+            replaced: valid && key != keys.keyring.as_ref().map(|it| &it.current),
+            scope: token.scope.to_string(),
+            valid,
+        })
+    });
+    Ok(Credentials {
+        exposed,
+        hooks: hook::list(service),
+        tokens: tokens.collect(),
+    })
+}
+
+/// Counts as a change, so that it is audited.
+async fn export_key(service: &Service, (): (), _: &CallContext) -> Outcome<KeyText> {
+    Ok(KeyText {
+        key: service.confirmed_key()?.to_text().to_string(),
+    })
+}
 
 impl Service {
     /// Returns the limits of the revocable token with this id, unless it has been revoked.
@@ -88,165 +277,6 @@ impl Service {
         self.catalog()?.share_salt.clone()
     }
 
-    /// Implements `end_shares`.
-    pub(super) async fn end_shares(&self, context: &CallContext) -> Outcome {
-        let share_salt = hex::encode(&self.random_secret()[..8]);
-        self.settings()
-            .set("", &ShareSalt { share_salt }, context)
-            .await?;
-        to_json(&json!({"ended": true}))
-    }
-
-    /// Implements `set_proxy_trust`.
-    pub(crate) async fn set_proxy_trust(&self, args: &Args<'_>) -> Outcome {
-        let is_on = define::flag(args, "on")?;
-        self.failover()
-            .store(is_on.then_some(ProxyTrust {}))
-            .await?;
-        to_json(&json!({"on": is_on}))
-    }
-
-    /// Implements `create_token`.
-    pub(super) async fn create_token(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
-        let name = define::name(args)?;
-        let scope = args.text_of("scope")?.and_then(|it| Scope::from_word(&it));
-        let scope = scope.ok_or_else(|| {
-            Failure::params("parameter 'scope' must be \"read\", \"write\" or \"admin\"")
-        })?;
-        let reach = Reach {
-            prefix: args.text_of("prefix")?.map(|_| args.prefix()).transpose()?,
-            bucket: match args.text_of("bucket")? {
-                Some(all) if all == Reach::ALL_BUCKETS => Some(all.into_owned()),
-                _ => args.bucket("bucket")?.map(|it| it.to_string()),
-            },
-        };
-        let reach = Some(reach).filter(|it| *it != Reach::default());
-        if reach.is_some() && scope == Scope::Admin {
-            return Err(Failure::params(
-                "an admin token cannot be limited; give the 'scope' \"read\" or \"write\"",
-            ));
-        }
-        let ttl_s = args.number("ttl_s", 1, TTL_S_MAX)?;
-        if ttl_s.is_some() && !(self.env().entrance.is_clock_set)() {
-            let reason = "the board's clock is not set; create a token that does not expire";
-            return Err(Failure::params(reason));
-        }
-        let expires = ttl_s.map(|ttl_s| self.now().wall.0 / 1_000 + ttl_s);
-        let id = *self.random_secret().first_chunk().expect("it has 32 bytes");
-        let token = Token::revocable(&self.confirmed_key()?, id, scope, expires);
-        let listed = ListedToken {
-            name: name.clone(),
-            id: [reach.as_ref().map_or("", |_| LIMITED), &token.id()].concat(),
-            reach,
-            scope,
-            expires,
-        };
-        self.add_credential(&name, &listed, context).await?;
-        to_json(&json!({"name": name, "token": token.to_text()}))
-    }
-
-    /// Implements `get_credentials`.
-    pub(super) async fn get_credentials(&self) -> Outcome {
-        let exposed = self.secrets().exposure().await.to_json();
-        let (program, keys) = (self.env().program.borrow().clone(), self.keys());
-        let now_s = self.now().wall.0 / 1_000;
-        let tokens = program.definitions().filter_map(|(slot, definition, _)| {
-            let token = ListedToken::read(slot, definition)?;
-            let key = keys.keyring.as_ref()?.find(&Kid(definition.author.key));
-            let is_valid = key.is_some() && token.expires.is_none_or(|expires| now_s < expires);
-            let mut row = json!({"name": token.name, "scope": token.scope,
-                "expires": token.expires, "valid": is_valid});
-            if is_valid && key != keys.keyring.as_ref().map(|it| &it.current) {
-                row["replaced"] = true.into();
-            }
-            if let Some(Reach { prefix, bucket }) = token.reach {
-                (row["prefix"], row["bucket"]) = (prefix.into(), bucket.into());
-            }
-            Some(row)
-        });
-        let tokens: Vec<Value> = tokens.collect();
-        to_json(&json!({"tokens": tokens, "hooks": self.list_hooks(), "exposed": exposed}))
-    }
-
-    /// Implements `export_key`.
-    pub(super) fn export_key(&self) -> Outcome {
-        to_json(&json!({"key": self.confirmed_key()?.to_text()}))
-    }
-
-    /// Implements `set_certificate`.
-    pub(super) async fn set_certificate(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
-        self.check_confirmed()?;
-        let certificate_pem = args.text_of("pem")?.unwrap_or_default().into_owned();
-        if certificate_pem.len() > PEM_BYTES_MAX {
-            return Err(Failure::params(format!(
-                "the chain and its key exceed {} KiB; give only your certificate, its issuers and \
-                 its key",
-                PEM_BYTES_MAX / 1_024
-            )));
-        }
-        let chain = Chain::parse(&certificate_pem);
-        let chain = chain.map_err(|error| Failure::params(error.to_string()))?;
-        if remaining_ms(self, &chain) == Some(0) {
-            return Err(Failure::params(format!(
-                "a certificate of the chain expired on {}; renew it",
-                date(&chain)
-            )));
-        }
-        let (now_ms, old) = (self.now().wall.0, self.imported_certificate().current());
-        // The issuer's clock may be a little ahead.
-        if chain.starts_ms() > now_ms + 300_000
-            && old.is_some_and(|it| it.starts_ms() <= now_ms && remaining_ms(self, &it) > Some(0))
-        {
-            return Err(Failure::params(format!(
-                "this certificate is not valid yet, so the present one stays; import it after {} \
-                 UTC",
-                roundel_base::time::WallTime(chain.starts_ms())
-            )));
-        }
-        self.settings()
-            .set("", &Stored { certificate_pem }, context)
-            .await?;
-        describe_chain(&chain, now_ms)
-    }
-
-    /// Implements `get_certificate`.
-    pub(super) fn get_certificate(&self) -> Outcome {
-        describe_chain(
-            &*self
-                .imported_certificate()
-                .current()
-                .ok_or_else(no_certificate)?,
-            self.now().wall.0,
-        )
-    }
-
-    /// Implements `remove_certificate`.
-    pub(super) async fn remove_certificate(&self, context: &CallContext) -> Outcome {
-        match self
-            .settings()
-            .remove::<Stored>("", context.dry.is_some())
-            .await?
-        {
-            true => to_json(&json!({"removed": true})),
-            false => Err(no_certificate()),
-        }
-    }
-
-    /// Implements `revoke_token` and `revoke_hook`.
-    pub(super) async fn revoke<T: Setting>(&self, name: &str, context: &CallContext) -> Outcome {
-        if !self.settings().has::<T>(name) {
-            let reason = format!(
-                "nothing of this kind is named '{name}'; list them with `roundel call \
-                 get_credentials`"
-            );
-            return Err(Failure::new(Code::NotFound, reason));
-        }
-        self.settings()
-            .remove::<T>(name, context.dry.is_some())
-            .await?;
-        to_json(&json!({"name": name}))
-    }
-
     /// Stores the definition of a token, a webhook or an S3 key. An existing one is never replaced,
     /// because that would silently lock its users out.
     pub(super) async fn add_credential<T: Setting>(
@@ -280,17 +310,4 @@ impl Service {
         };
         Err(Failure::new(Code::Unauthorized, reason))
     }
-}
-
-fn describe_chain(chain: &Chain, now_ms: u64) -> Outcome {
-    let own = chain.certified().cert.first().map(|it| fingerprint(it));
-    to_json(
-        &json!({"names": chain.names(), "expires_ms": chain.expires_ms(), "fingerprint": own,
-        "warnings": chain.warnings(now_ms)}),
-    )
-}
-
-fn no_certificate() -> Failure {
-    let reason = "no certificate is imported; import one with `roundel certificate import`";
-    Failure::new(Code::NotFound, reason)
 }

@@ -1,8 +1,10 @@
 //! The methods for named delays. The scheduler in `proto` replicates them and decides when one is
 //! due.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Reply};
@@ -11,27 +13,170 @@ use roundel_base::program::delay::{
 };
 use roundel_wire::jsonrpc::Code;
 
+use super::Callee;
 use super::catalog::Rule;
-use super::{Callee, define};
 use crate::context::CallContext;
-use crate::method::{Args, ProgramMethod, Run};
-use crate::{Failure, Service};
+use crate::method::result::Named;
+use crate::method::{Outcome, Raw, Required};
+use crate::program::DefinitionName;
+use crate::{Failure, Service, methods, params};
+
+methods! {
+    /// Calls a method once after a delay. A pending delay of the same name is restarted.
+    set_delay: Write, Ring, ChangesUnlessDry, Plain;
+    /// Cancels a delay, if it is pending.
+    remove_delay: Write, Ring, ChangesUnlessDry, Plain;
+    /// Lists the pending delays.
+    get_delays: Write, Ring, Reads, Plain;
+}
+
+params! {
+    /// A delayed call.
+    struct NewDelay {
+        /// 1 to 64 letters, digits, '-' and '_'
+        name: DefinitionName,
+        /// milliseconds, from 100 to a year
+        duration: Required<Raw> as "integer",
+        /// the method to call
+        method: String,
+        /// its parameters, at most 1,024 bytes
+        params: Raw,
+    }
+}
+
+params! {
+    /// A delay.
+    struct OfDelay {
+        /// 1 to 64 letters, digits, '-' and '_'
+        name: DefinitionName,
+    }
+}
+
+/// The result of `remove_delay`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RemovedDelay {
+    pub name: String,
+    pub removed: bool,
+}
+
+/// The result of `get_delays`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Delays {
+    pub delays: Vec<PendingDelay>,
+}
+
+/// A delay that has not run yet.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PendingDelay {
+    pub duration: u64,
+    pub left_ms: Option<u64>,
+    pub method: String,
+    pub name: String,
+    pub params: Value,
+}
+
+async fn set_delay(service: &Service, params: NewDelay, context: &CallContext) -> Outcome<Named> {
+    service.authorize_code(context)?;
+    // Like a definition, a delay would survive the confirmation of the ring.
+    service.author(context)?;
+    let name = params.name.0.to_string();
+    let delay = Some(Box::new(read_delay(service, params)?));
+    if context.dry.is_none() {
+        let name = name.clone();
+        service.board.call(Call::SetDelay { name, delay }).await?;
+    }
+    Ok(Named { name })
+}
+
+async fn remove_delay(
+    service: &Service,
+    params: OfDelay,
+    context: &CallContext,
+) -> Outcome<RemovedDelay> {
+    service.authorize_code(context)?;
+    let name = params.name.0.to_string();
+    let removed = delays(service).await?.iter().any(|it| it.name == name);
+    if context.dry.is_none() {
+        let (name, delay) = (name.clone(), None);
+        service.board.call(Call::SetDelay { name, delay }).await?;
+    }
+    Ok(RemovedDelay { name, removed })
+}
+
+async fn get_delays(service: &Service, (): (), context: &CallContext) -> Outcome<Delays> {
+    service.authorize_code(context)?;
+    let parse = |text: String| serde_json::from_str(&text).ok();
+    let delays = delays(service).await?.into_iter().map(|view| PendingDelay {
+        duration: view.delay.duration_ms,
+        left_ms: view.left_ms.into(),
+        method: view.delay.method,
+        name: view.name,
+        params: view.delay.params.and_then(parse).unwrap_or_default(),
+    });
+    Ok(Delays {
+        delays: delays.collect(),
+    })
+}
+
+async fn delays(service: &Service) -> Result<Vec<DelayView>, Failure> {
+    match service.board.call(Call::Delays).await? {
+        Reply::Delays(views) => Ok(views),
+        _ => Ok(Vec::new()),
+    }
+}
+
+fn read_delay(service: &Service, params: NewDelay) -> Outcome<Delay> {
+    let duration_ms = params.duration.0.json().and_then(|value| value.as_u64());
+    let duration_ms = duration_ms.filter(|ms| (DURATION_MS_MIN..=DURATION_MS_MAX).contains(ms));
+    let duration_ms = duration_ms.ok_or_else(|| {
+        Failure::params(
+            "a delay's duration must be a whole number of milliseconds, from 100 to a year; \
+                 for five minutes write 300000",
+        )
+    })?;
+    let method = params.method;
+    check_delayed_method(service, &method)?;
+    let params = params.params.given().map(|value| value.text());
+    if params.is_some_and(|text| text.len() > PARAMS_BYTES_MAX) {
+        let reason = "a delay's params are limited to 1,024 bytes; store the rest under a key";
+        return Err(Failure::new(Code::TooLarge, reason));
+    }
+    Ok(Delay {
+        duration_ms,
+        method,
+        params: params.map(str::to_owned),
+    })
+}
+
+/// Refuses a call that cannot work now, while a client is there to see the error.
+fn check_delayed_method(service: &Service, method: &str) -> Result<(), Failure> {
+    let Some(callee) = service.resolve(method) else {
+        let shown: String = method.chars().take(64).collect();
+        return Err(Failure::params(format!(
+            "the delay's method '{shown}' is not defined or is paused; `roundel script list` \
+                 shows the definitions"
+        )));
+    };
+    // Code that could restart itservice would outlive the token of the client that submitted it.
+    if callee.scope() > Scope::Write || callee.is_job() {
+        return Err(Failure::params(format!(
+            "a delay cannot call '{method}', which takes code or requires an administrator; \
+                 define a method with set_method, and call that"
+        )));
+    }
+    Ok(())
+}
 
 impl Callee {
-    fn program_method(&self) -> Option<ProgramMethod> {
-        match self.built_in()?.run {
-            Run::Program(program_method) => Some(program_method),
-            _ => None,
-        }
-    }
-
     /// Returns whether this is a method for delays. These limit their own disk writes, so a script
     /// may call them at any rate.
     pub(super) fn is_for_delays(&self) -> bool {
-        matches!(
-            self.program_method(),
-            Some(ProgramMethod::SetDelay | ProgramMethod::RemoveDelay | ProgramMethod::GetDelays)
-        )
+        (self.built_in()).is_some_and(|own| METHODS.iter().any(|it| it.name == own.name))
+    }
+
+    fn is_job(&self) -> bool {
+        self.built_in().is_some_and(|it| it.name == "post_job")
     }
 }
 
@@ -54,119 +199,12 @@ impl Service {
         method: &str,
         context: &CallContext,
     ) -> Result<(), Failure> {
-        let needs_auth =
-            |it: Callee| it.is_for_delays() || it.program_method() == Some(ProgramMethod::PostJob);
+        let needs_auth = |it: Callee| it.is_for_delays() || it.is_job();
         match context.caller {
             Caller::Stranger { .. } if self.resolve(method).is_some_and(needs_auth) => {
                 self.authorize_code(context)
             }
             _ => Ok(()),
         }
-    }
-
-    pub(super) async fn set_delay(
-        &self,
-        args: &Args<'_>,
-        context: &CallContext,
-    ) -> Result<Value, Failure> {
-        self.authorize_code(context)?;
-        // Like a definition, a delay would survive the confirmation of the ring.
-        self.author(context)?;
-        let name = define::name(args)?.to_string();
-        let delay = Some(Box::new(self.read_delay(args)?));
-        let answer = json!({ "name": name });
-        if context.dry.is_none() {
-            self.board.call(Call::SetDelay { name, delay }).await?;
-        }
-        Ok(answer)
-    }
-
-    pub(super) async fn remove_delay(
-        &self,
-        args: &Args<'_>,
-        context: &CallContext,
-    ) -> Result<Value, Failure> {
-        self.authorize_code(context)?;
-        let name = define::name(args)?.to_string();
-        let removed = self.delays().await?.iter().any(|it| it.name == name);
-        let answer = json!({"name": name, "removed": removed});
-        if context.dry.is_none() {
-            self.board
-                .call(Call::SetDelay { name, delay: None })
-                .await?;
-        }
-        Ok(answer)
-    }
-
-    pub(super) async fn get_delays(&self, context: &CallContext) -> Result<Value, Failure> {
-        self.authorize_code(context)?;
-        let row = |view: DelayView| {
-            let Delay {
-                duration_ms,
-                method,
-                params,
-            } = view.delay;
-            let params = params.and_then(|text| serde_json::from_str::<Value>(&text).ok());
-            json!({
-                "name": view.name,
-                "duration": duration_ms,
-                "left_ms": view.left_ms,
-                "method": method,
-                "params": params,
-            })
-        };
-        let rows: Vec<Value> = self.delays().await?.into_iter().map(row).collect();
-        Ok(json!({ "delays": rows }))
-    }
-
-    async fn delays(&self) -> Result<Vec<DelayView>, Failure> {
-        match self.board.call(Call::Delays).await? {
-            Reply::Delays(views) => Ok(views),
-            _ => Ok(Vec::new()),
-        }
-    }
-
-    fn read_delay(&self, args: &Args<'_>) -> Result<Delay, Failure> {
-        let duration_ms = args.raw("duration").and_then(|value| value.as_u64());
-        let duration_ms = duration_ms.filter(|ms| (DURATION_MS_MIN..=DURATION_MS_MAX).contains(ms));
-        let duration_ms = duration_ms.ok_or_else(|| {
-            Failure::params(
-                "a delay's duration must be a whole number of milliseconds, from 100 to a year; \
-                 for five minutes write 300000",
-            )
-        })?;
-        let method = args.text_of("method")?.unwrap_or_default().into_owned();
-        self.check_delayed_method(&method)?;
-        let params = args.raw("params").filter(|value| !value.is_null());
-        let params = params.map(|value| value.text());
-        if params.is_some_and(|text| text.len() > PARAMS_BYTES_MAX) {
-            let reason = "a delay's params are limited to 1,024 bytes; store the rest under a key";
-            return Err(Failure::new(Code::TooLarge, reason));
-        }
-        Ok(Delay {
-            duration_ms,
-            method,
-            params: params.map(str::to_owned),
-        })
-    }
-
-    /// Refuses a call that cannot work now, while a client is there to see the error.
-    fn check_delayed_method(&self, method: &str) -> Result<(), Failure> {
-        let Some(callee) = self.resolve(method) else {
-            let shown: String = method.chars().take(64).collect();
-            return Err(Failure::params(format!(
-                "the delay's method '{shown}' is not defined or is paused; `roundel script list` \
-                 shows the definitions"
-            )));
-        };
-        // Code that could restart itself would outlive the token of the client that submitted it.
-        if callee.scope() > Scope::Write || callee.program_method() == Some(ProgramMethod::PostJob)
-        {
-            return Err(Failure::params(format!(
-                "a delay cannot call '{method}', which takes code or requires an administrator; \
-                 define a method with set_method, and call that"
-            )));
-        }
-        Ok(())
     }
 }

@@ -15,58 +15,75 @@ use roundel_wire::jsonrpc::{Json, Request};
 use super::device::mask;
 use crate::context::CallContext;
 use crate::dry_run::DryRunState;
-use crate::method::{Args, Method, Outcome, Run};
+use crate::failure::Remedy;
+use crate::method::{Args, Domain, Effect, Method, Outcome};
 use crate::{Failure, Service};
 
-impl Service {
+/// A dry run on one board.
+pub(crate) struct Simulation<'a> {
+    pub(super) service: &'a Service,
+    pub(super) dry: &'a DryRunState,
+}
+
+impl<'a> Simulation<'a> {
     /// Runs a method as far as possible without changing anything. Boxed, so that the futures of
     /// other calls stay small.
-    pub(super) fn run_dry<'a>(
-        &'a self,
-        dry: &'a DryRunState,
-        method: &'a Method,
+    pub(super) fn run(
+        self,
+        method: &'static Method,
         request: &'a Request<'_>,
         context: &'a CallContext,
     ) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
-            let args = Args::bind(method, request)?;
+            Args::bind(method, request)?;
             let given = request.params_text;
             let masked = given.and_then(|params| mask::params(method.name, params.text()));
             let listed = masked.as_deref().map_or(given, |it| Json::parse(it).ok());
-            let change = method.changes().then(|| dry.admit(method.name, listed));
+            let change = (method.changes()).then(|| self.dry.admit(method.name, listed));
             let change = change.transpose()?;
-            let result = match method.run {
-                Run::Board { call, result } => {
-                    let call = call(&args)?;
-                    self.publication().check_call(context.caller, &call)?;
-                    match self.simulate(dry, &call).await? {
-                        Some(reply) => result(self.env(), &args, reply)?,
-                        None if change.is_some() => RawValue::NULL.to_owned(),
-                        None => result(self.env(), &args, self.board.call(call).await?)?,
-                    }
+            let outcome = match (method.effect, method.domain) {
+                (Effect::Reads | Effect::ChangesUnlessDry, _) | (_, Domain::Board) => {
+                    self.service.run_method(method, request, context).await
                 }
-                Run::Here(_) | Run::Service(_) | Run::Later(_) if change.is_some() => {
-                    RawValue::NULL.to_owned()
-                }
-                // The methods for programs and files check for a dry run themselves.
-                _ => self.run_method(method, request, context).await?,
+                (Effect::Changes | Effect::ReplacesKey, _) => Err(Failure::not_simulated()),
+            };
+            let result = match outcome {
+                Err(failure) if failure.remedy == Remedy::Skip => RawValue::NULL.to_owned(),
+                outcome => outcome?,
             };
             if let Some(change) = change {
-                dry.record(change);
+                self.dry.record(change);
             }
             Ok(result)
         })
     }
 
+    /// Answers a method's call on the board. Only a read reaches the board itself.
+    pub(crate) async fn call(
+        self,
+        method: &Method,
+        call: Call,
+        context: &CallContext,
+    ) -> Outcome<Reply> {
+        self.service
+            .publication()
+            .check_call(context.caller, &call)?;
+        match self.simulate(&call).await? {
+            Some(reply) => Ok(reply),
+            None if method.changes() => Err(Failure::not_simulated()),
+            None => Ok(self.service.board.call(call).await?),
+        }
+    }
+
     /// Simulates a call on keys, given the run's earlier changes. Returns `None` if they do not
     /// affect the call.
-    async fn simulate(&self, dry: &DryRunState, call: &Call) -> Result<Option<Reply>, Failure> {
+    async fn simulate(&self, call: &Call) -> Result<Option<Reply>, Failure> {
         if let Call::Mutate { key, mutation, .. } = call {
-            return self.simulate_mutation(dry, key, mutation).await.map(Some);
+            return self.simulate_mutation(key, mutation).await.map(Some);
         }
         if let Call::ScanItems(page) = call {
-            let wider = lock(&dry.keys).widen_page(page);
-            let mut reply = self.board.call(Call::ScanItems(wider)).await?;
+            let wider = lock(&self.dry.keys).widen_page(page);
+            let mut reply = self.service.board.call(Call::ScanItems(wider)).await?;
             if let Reply::Page {
                 items,
                 next,
@@ -74,16 +91,17 @@ impl Service {
                 ..
             } = &mut reply
             {
-                let keys = lock(&dry.keys);
+                let keys = lock(&self.dry.keys);
                 keys.overlay_page(page, items, next);
                 keys.overlay_leases(items, leased);
                 for item in items {
-                    dry.overlay_version(&item.key, &mut item.record.version);
+                    self.dry
+                        .overlay_version(&item.key, &mut item.record.version);
                 }
             }
             return Ok(Some(reply));
         }
-        let missing = lock(&dry.keys).missing_keys(call);
+        let missing = lock(&self.dry.keys).missing_keys(call);
         for key in missing {
             let get = Call::Get {
                 key: key.clone(),
@@ -92,50 +110,49 @@ impl Service {
                     _ => Consistency::Quorum,
                 },
             };
-            let found = match self.board.call(get).await {
+            let found = match self.service.board.call(get).await {
                 Ok(Reply::Value { value, version, .. }) => Some((value, version)),
                 Ok(_) | Err(CallError::NotFound) => None,
                 Err(error) => return Err(error.into()),
             };
-            lock(&dry.keys).load_key(key, found);
+            lock(&self.dry.keys).load_key(key, found);
         }
-        Ok(self.answer_dry(dry, call).transpose()?)
+        Ok(self.answer_dry(call).transpose()?)
     }
 
     /// Answers a call from the run's private copies, if they have its keys.
-    fn answer_dry(&self, dry: &DryRunState, call: &Call) -> Option<Result<Reply, CallError>> {
-        let mut reply = lock(&dry.keys).answer(self.env().id, self.now(), call)?;
+    fn answer_dry(&self, call: &Call) -> Option<Result<Reply, CallError>> {
+        let mut reply =
+            lock(&self.dry.keys).answer(self.service.env().id, self.service.now(), call)?;
         match (call, &mut reply) {
             (Call::Get { key, .. }, Ok(Reply::Value { version, .. })) => {
-                dry.overlay_version(key, version);
+                self.dry.overlay_version(key, version);
             }
-            (Call::Put { key, .. } | Call::Remove { key, .. }, Ok(_)) => dry.clear_merged(key),
+            (Call::Put { key, .. } | Call::Remove { key, .. }, Ok(_)) => self.dry.clear_merged(key),
             _ => {}
         }
         Some(reply)
     }
 
-    async fn simulate_mutation(
-        &self,
-        dry: &DryRunState,
-        key: &Key,
-        mutation: &Mutation,
-    ) -> Result<Reply, Failure> {
+    async fn simulate_mutation(&self, key: &Key, mutation: &Mutation) -> Result<Reply, Failure> {
         let consistency = Consistency::Quorum;
         let get = Call::Get {
             key: key.clone(),
             consistency,
         };
-        let found = match self.answer_dry(dry, &get) {
+        let found = match self.answer_dry(&get) {
             Some(found) => found,
-            None => self.board.call(get).await,
+            None => self.service.board.call(get).await,
         };
         let current = match found {
             Ok(Reply::Value { value, version, .. }) => Some((value, version)),
             Ok(_) | Err(CallError::NotFound) => None,
             Err(error) => return Err(error.into()),
         };
-        let (id, now) = (self.env().id, Stamp::new(self.now().wall.0, 1));
+        let (id, now) = (
+            self.service.env().id,
+            Stamp::new(self.service.now().wall.0, 1),
+        );
         let applied = apply_to_shown(current, mutation, id, now)?;
         let version = applied.record.map(|record| record.version);
         let version = version.unwrap_or(Version {
@@ -143,13 +160,15 @@ impl Service {
             node: id,
         });
         if let Some(value) = applied.value.clone().filter(|_| applied.is_changed) {
-            dry.set_merged(key, version, value.bytes().len())?;
+            self.dry.set_merged(key, version, value.bytes().len())?;
             let put = Call::Put {
                 key: key.clone(),
                 value,
                 consistency,
             };
-            lock(&dry.keys).answer(id, self.now(), &put).transpose()?;
+            lock(&self.dry.keys)
+                .answer(id, self.service.now(), &put)
+                .transpose()?;
         }
         Ok(Reply::Mutated {
             value: applied.value,

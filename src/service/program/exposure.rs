@@ -12,22 +12,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
+use crate::method::Method;
 use roundel_base::call::{Call, CallError, Reply};
+use roundel_base::health::{Access, SecretKind};
 use roundel_base::program::{Definition, Program};
 use roundel_security::password;
 use roundel_wire::jsonrpc::Code;
 
-use super::method::to_json;
 use super::secret::{self, Secret};
 use crate::context::CallContext;
 use crate::health::Report;
-use crate::method::{Args, Outcome};
+use crate::method::{Outcome, Part};
 use crate::setting::{Change, Setting, Table};
-use crate::{Failure, Service};
-use roundel_base::health::{Access, SecretKind};
+use crate::{Failure, Service, methods, params};
 
 /// The values that are recorded: several for each definition. The oldest is dropped first.
 const DIGESTS_MAX: usize = 1_024;
@@ -97,8 +97,12 @@ impl Exposure {
     }
 
     /// Lists the exposed secrets for `get_credentials`.
-    pub(super) fn to_json(&self) -> Value {
-        self.exposed().map(Secret::to_json).collect()
+    pub(super) fn list(&self) -> Vec<ExposedSecret> {
+        Vec::from_iter(self.exposed().map(|it| ExposedSecret {
+            kind: it.listed.kind.as_str().into(),
+            name: it.listed.name.clone(),
+            secret: it.listed.id.clone(),
+        }))
     }
 
     fn exposed(&self) -> impl Iterator<Item = &Secret> {
@@ -224,39 +228,6 @@ impl Secrets<'_> {
         }
     }
 
-    /// Implements `keep_credential`: stores the secret again under the current cluster key, and
-    /// removes its values from the record.
-    pub(crate) async fn keep(self, args: &Args<'_>, context: &CallContext) -> Outcome {
-        let [access_key, target, id] =
-            ["access_key", "target", "secret"].map(|it| args.text_of(it));
-        let id = match (access_key?, target?, id?) {
-            (Some(access_key), None, None) => SecretKind::S3Key.id_of(&access_key),
-            (None, Some(name), None) => SecretKind::Target.id_of(&name),
-            (None, None, Some(id)) => id.into_owned(),
-            _ => {
-                return Err(Failure::params(
-                    "give one of 'secret', 'access_key' and 'target'",
-                ));
-            }
-        };
-        let exposure = self.exposure().await;
-        let all = secret::list(self.0, &exposure.program, self.0.env().owner.hash());
-        // The argument is not repeated, because it may be a secret that was given by mistake.
-        let reason = "the ring has no such secret; list them with `roundel key exposed`";
-        let secret = all.iter().find(|it| it.listed.id == id);
-        let secret = secret.ok_or_else(|| Failure::new(Code::NotFound, reason))?;
-        let (author, mut record) = (self.0.author(context)?, exposure.record());
-        record.digests.retain(|it| !secret.digests.contains(it));
-        let definition = exposure.definition(secret).cloned();
-        let definition = definition.map(|it| Definition { author, ..it });
-        let changes = secret.slot.clone().map(|slot| (slot, definition));
-        let changes = changes.into_iter().chain(self.change(&exposure, &record));
-        if context.dry.is_none() {
-            self.0.settings().apply(changes.collect()).await?;
-        }
-        to_json(&json!({"kept": true}))
-    }
-
     async fn revoked_count(self) -> usize {
         self.0.overview().await.map_or(0, |it| it.revoked_count)
     }
@@ -281,4 +252,77 @@ impl Secrets<'_> {
     fn change(self, exposure: &Exposure, record: &ExposedValues) -> Option<Change> {
         (*record != exposure.values).then(|| self.0.settings().change("", record))?
     }
+}
+
+impl<'a> Part<'a> for Secrets<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        Secrets(service)
+    }
+}
+
+methods! {
+    /// Stops reporting a secret that is older than a revocation.
+    keep_credential: Admin, Ring, Changes, Plain;
+}
+
+params! {
+    /// An exposed secret.
+    struct OfSecret {
+        /// that of an S3 key
+        access_key: Option<String>,
+        /// the name of a notification target, instead
+        target: Option<String>,
+        /// any secret as get_credentials names it, instead
+        secret: Option<String>,
+    }
+}
+
+/// A secret that is older than a revocation.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ExposedSecret {
+    pub kind: String,
+    pub name: String,
+    /// Its id for `keep_credential`.
+    pub secret: String,
+}
+
+/// The result of `keep_credential`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Kept {
+    pub kept: bool,
+}
+
+/// Stores the secret again under the current cluster key, and removes its values from the record.
+async fn keep_credential(
+    secrets: Secrets<'_>,
+    params: OfSecret,
+    context: &CallContext,
+) -> Outcome<Kept> {
+    let id = match (params.access_key, params.target, params.secret) {
+        (Some(access_key), None, None) => SecretKind::S3Key.id_of(&access_key),
+        (None, Some(name), None) => SecretKind::Target.id_of(&name),
+        (None, None, Some(id)) => id,
+        _ => {
+            return Err(Failure::params(
+                "give one of 'secret', 'access_key' and 'target'",
+            ));
+        }
+    };
+    let exposure = secrets.exposure().await;
+    let all = secret::list(secrets.0, &exposure.program, secrets.0.env().owner.hash());
+    // The argument is not repeated, because it may be a secret that was given by mistake.
+    let reason = "the ring has no such secret; list them with `roundel key exposed`";
+    let secret = all.iter().find(|it| it.listed.id == id);
+    let secret = secret.ok_or_else(|| Failure::new(Code::NotFound, reason))?;
+    let (author, mut record) = (secrets.0.author(context)?, exposure.record());
+    record.digests.retain(|it| !secret.digests.contains(it));
+    let definition = exposure.definition(secret).cloned();
+    let definition = definition.map(|it| Definition { author, ..it });
+    let changes = secret.slot.clone().map(|slot| (slot, definition));
+    let changes = changes
+        .into_iter()
+        .chain(secrets.change(&exposure, &record));
+    secrets.0.settings().apply(changes.collect()).await?;
+    Ok(Kept { kept: true })
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
@@ -23,11 +24,12 @@ use roundel_base::sync::lock;
 use roundel_base::time::Time;
 
 use super::catalog::{Hook, HookTarget};
-use super::define;
-use super::method::to_json;
+use super::method::{OfName, revoke};
 use crate::context::CallContext;
-use crate::method::{Args, Outcome};
-use crate::{Failure, Service};
+use crate::method::result::Named;
+use crate::method::{Outcome, Prefix};
+use crate::program::DefinitionName;
+use crate::{Failure, Service, methods, params};
 
 /// The random bytes in a secret. Some devices limit the length of a URL, so there are no more.
 const SECRET_BYTES: usize = 16;
@@ -80,97 +82,163 @@ impl Service {
         }
         is_admitted
     }
+}
 
-    /// Implements `create_hook`.
-    pub(super) async fn create_hook(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
-        let name = define::name(args)?;
-        let target = self.hook_target(args)?;
-        if let Some(key) = args.key("count")? {
-            self.check_countable(key).await?;
+methods! {
+    /// Creates a webhook. Only over TLS or on the board itself.
+    create_hook: Admin, Ring, ChangesUnlessDry, Secret;
+    /// Revokes a webhook.
+    revoke_hook: Admin, Ring, ChangesUnlessDry, Plain;
+}
+
+params! {
+    /// A webhook to create.
+    struct NewHook {
+        /// 1 to 64 letters, digits, '-' and '_'
+        name: DefinitionName,
+        /// the key to write
+        key: Option<Key>,
+        /// the prefix of the keys to write, instead of key
+        prefix: Prefix,
+        /// the script to call, instead of key
+        method: Option<String>,
+        /// the secret of an earlier webhook, to keep its URL
+        secret: Option<String>,
+        /// the key of a counter to add to, instead of key
+        count: Option<Key>,
+    }
+}
+
+/// The result of `create_hook`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct IssuedHook {
+    pub name: String,
+    pub path: String,
+}
+
+/// A webhook with its one target, and its use on this board.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct HookView {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub count: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    pub last_used_ago_s: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    pub name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    pub uses: u64,
+}
+
+async fn create_hook(
+    service: &Service,
+    params: NewHook,
+    context: &CallContext,
+) -> Outcome<IssuedHook> {
+    let target = hook_target(service, &params)?;
+    let name = params.name.0;
+    if let Some(key) = params.count {
+        check_countable(service, key).await?;
+    }
+    let secret = match params.secret {
+        Some(secret) => check_chosen_secret(service, secret)?,
+        None => URL_SAFE_NO_PAD.encode(&service.random_secret()[..SECRET_BYTES]),
+    };
+    let hook = Hook {
+        name: name.clone(),
+        digest: Id::of(secret.as_bytes()),
+        target,
+    };
+    service.add_credential(&name, &hook, context).await?;
+    Ok(IssuedHook {
+        name: name.to_string(),
+        path: format!("/hook/{secret}"),
+    })
+}
+
+async fn revoke_hook(service: &Service, params: OfName, context: &CallContext) -> Outcome<Named> {
+    revoke::<Hook>(service, &params.name, context).await
+}
+
+/// Lists the webhooks, with their use on this board.
+pub(super) fn list(service: &Service) -> Vec<HookView> {
+    let (now, catalog) = (service.now().time, service.catalog().unwrap_or_default());
+    let usages = lock(&service.scripts().hook_usages);
+    let mut hooks: Vec<_> = catalog.hooks.values().collect();
+    hooks.sort_by_key(|hook| &hook.name);
+    let rows = hooks.into_iter().map(|hook| {
+        let usage = usages.get(&hook.digest);
+        let mut row = HookView {
+            last_used_ago_s: usage.map(|usage| now.since(usage.last).as_secs()),
+            name: hook.name.to_string(),
+            uses: usage.map_or(0, |usage| usage.count),
+            ..HookView::default()
+        };
+        match &hook.target {
+            HookTarget::Key(key) => row.key = Some(key.clone()),
+            HookTarget::Prefix(prefix) => row.prefix = Some(prefix.clone()),
+            HookTarget::Method(method) => row.method = Some(method.clone()),
+            HookTarget::Count(key) => row.count = Some(key.clone()),
         }
-        let secret = match args.text_of("secret")? {
-            Some(secret) => self.check_chosen_secret(secret.into_owned())?,
-            None => URL_SAFE_NO_PAD.encode(&self.random_secret()[..SECRET_BYTES]),
-        };
-        let hook = Hook {
-            name: name.clone(),
-            digest: Id::of(secret.as_bytes()),
-            target,
-        };
-        self.add_credential(&name, &hook, context).await?;
-        to_json(&json!({"name": name, "path": format!("/hook/{secret}")}))
-    }
+        row
+    });
+    rows.collect()
+}
 
-    /// Lists the webhooks, with their use on this board.
-    pub(super) fn list_hooks(&self) -> Vec<Value> {
-        let (now, catalog) = (self.now().time, self.catalog().unwrap_or_default());
-        let usages = lock(&self.scripts().hook_usages);
-        let mut hooks: Vec<_> = catalog.hooks.values().collect();
-        hooks.sort_by_key(|hook| &hook.name);
-        let rows = hooks.into_iter().map(|hook| {
-            let usage = usages.get(&hook.digest);
-            let mut row = json!(hook.target);
-            row["name"] = json!(hook.name);
-            row["uses"] = json!(usage.map_or(0, |usage| usage.count));
-            row["last_used_ago_s"] = json!(usage.map(|usage| now.since(usage.last).as_secs()));
-            row
-        });
-        rows.collect()
-    }
-
-    fn hook_target(&self, args: &Args<'_>) -> Result<HookTarget, Failure> {
-        let prefix = Some(args.prefix()?).filter(|prefix| !prefix.is_empty());
-        let (key, count) = (args.key("key")?, args.key("count")?);
-        match (key, prefix, args.text_of("method")?, count) {
-            (None, None, None, Some(key)) => Ok(HookTarget::Count(key.into())),
-            (Some(key), None, None, None) => Ok(HookTarget::Key(key.as_str().to_owned())),
-            (None, Some(prefix), None, None) if prefix.len() < limit::KEY_BYTES_MAX => {
-                Ok(HookTarget::Prefix(prefix))
-            }
-            (None, None, Some(method), None) if self.is_script(&method) => {
-                Ok(HookTarget::Method(method.into_owned()))
-            }
-            (None, None, Some(method), None) => Err(Failure::params(format!(
-                "there is no script named '{method:.64}'; define it first"
-            ))),
-            _ => Err(Failure::params(
-                "a webhook needs exactly one of 'key', 'prefix' (not empty), 'count' and \
+fn hook_target(service: &Service, params: &NewHook) -> Result<HookTarget, Failure> {
+    let prefix = Some(params.prefix.0.clone()).filter(|prefix| !prefix.is_empty());
+    let (key, count) = (params.key.clone(), params.count.clone());
+    match (key, prefix, params.method.clone(), count) {
+        (None, None, None, Some(key)) => Ok(HookTarget::Count(key.into())),
+        (Some(key), None, None, None) => Ok(HookTarget::Key(key.as_str().to_owned())),
+        (None, Some(prefix), None, None) if prefix.len() < limit::KEY_BYTES_MAX => {
+            Ok(HookTarget::Prefix(prefix))
+        }
+        (None, None, Some(method), None) if service.is_script(&method) => {
+            Ok(HookTarget::Method(method))
+        }
+        (None, None, Some(method), None) => Err(Failure::params(format!(
+            "there is no script named '{method:.64}'; define it first"
+        ))),
+        _ => Err(Failure::params(
+            "a webhook needs exactly one of 'key', 'prefix' (not empty), 'count' and \
                  'method'; give one",
-            )),
-        }
+        )),
     }
+}
 
-    /// Refuses a key on which every request would fail, since a device shows nobody its errors.
-    async fn check_countable(&self, key: Key) -> Result<(), MergeError> {
-        if is_strong(&key) {
-            return Err(MergeError::StrongKey);
-        }
-        let (consistency, wanted) = (Consistency::Quorum, merge::Kind::Counter);
-        let Ok(Reply::Value { version, .. }) =
-            self.board.call(Call::Get { key, consistency }).await
-        else {
-            return Ok(());
-        };
-        match merge::kind_of(&version) {
-            Some(merge::Kind::Counter) => Ok(()),
-            found => Err(MergeError::WrongType { found, wanted }),
-        }
+/// Refuses a key on which every request would fail, since a device shows nobody its errors.
+async fn check_countable(service: &Service, key: Key) -> Result<(), MergeError> {
+    if is_strong(&key) {
+        return Err(MergeError::StrongKey);
     }
+    let (consistency, wanted) = (Consistency::Quorum, merge::Kind::Counter);
+    let Ok(Reply::Value { version, .. }) = service.board.call(Call::Get { key, consistency }).await
+    else {
+        return Ok(());
+    };
+    match merge::kind_of(&version) {
+        Some(merge::Kind::Counter) => Ok(()),
+        found => Err(MergeError::WrongType { found, wanted }),
+    }
+}
 
-    fn check_chosen_secret(&self, secret: String) -> Result<String, Failure> {
-        let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-        if !SECRET_CHARS.contains(&secret.len()) || !secret.chars().all(fits) {
-            return Err(Failure::params(
-                "parameter 'secret' must have 22 to 64 letters, digits, '-' and '_'; leave it out \
+fn check_chosen_secret(service: &Service, secret: String) -> Result<String, Failure> {
+    let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if !SECRET_CHARS.contains(&secret.len()) || !secret.chars().all(fits) {
+        return Err(Failure::params(
+            "parameter 'secret' must have 22 to 64 letters, digits, '-' and '_'; leave it out \
                  to get a random one",
-            ));
-        }
-        match self.find_hook(&secret) {
-            None => Ok(secret),
-            Some(other) => Err(Failure::params(format!(
-                "webhook '{}' already has this secret; revoke it first",
-                other.name
-            ))),
-        }
+        ));
+    }
+    match service.find_hook(&secret) {
+        None => Ok(secret),
+        Some(other) => Err(Failure::params(format!(
+            "webhook '{}' already has this secret; revoke it first",
+            other.name
+        ))),
     }
 }

@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::limit;
 use roundel_base::sync::lock;
@@ -23,7 +24,7 @@ const REASON_CHARS: usize = 400;
 const EARLIER_MAX: usize = 2 * limit::DEFINITIONS_MAX;
 
 /// A run log entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Run {
     /// The sequence number, counted from 1 since the board started.
     pub number: u64,
@@ -31,7 +32,7 @@ pub struct Run {
     pub name: String,
     /// The cause: `call`, `route`, `timer`, `delay`, `written`, `removed`, `sweep`, `expired` or an
     /// event.
-    pub(crate) cause: RunCause,
+    pub cause: String,
     /// The timer, trigger or route that started the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub via: Option<String>,
@@ -63,7 +64,7 @@ impl Run {
 }
 
 /// The state of a run in the run log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RunStatus {
     /// The run has not ended yet.
@@ -84,7 +85,7 @@ pub enum RunStatus {
 }
 
 /// A line that a run has printed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Line {
     /// The number of the run.
     pub run: u64,
@@ -242,7 +243,7 @@ impl LogState {
         self.runs.push_back(Run {
             number: self.last_number,
             name: name.to_owned(),
-            cause,
+            cause: cause.as_str().to_owned(),
             via,
             time_ms: Some(now.wall.0).filter(|ms| *ms >= UNSET_BELOW_MS),
             ms: None,

@@ -11,39 +11,44 @@
 //! are fixed when it starts (`run`). `device` gives scripts access to home devices. `expression`
 //! evaluates `cond` and the parameters of routes. `unresolved` finds references to undefined names.
 //! `dry_run` simulates a built-in method. `credential`, `hook` and `label` keep tokens, webhooks
-//! and the labels of boards in the program too, and `bucket` keeps S3 keys and public marks.
+//! and the labels of boards in the program too, and so do `s3_key`, `certificate` and `bucket`.
 //! `secret` lists the secrets, and `exposure` finds those that are older than a revocation.
 
 mod alert;
 mod alias;
+mod author;
 mod bucket;
 mod budget;
 mod call;
 mod catalog;
+pub mod certificate;
 mod change;
 mod claim;
-mod credential;
+pub mod credential;
 mod define;
-mod delay;
+pub mod delay;
 pub mod device;
 mod dry_run;
 mod due;
-mod exposure;
+pub mod exposure;
 mod expression;
-mod hook;
+pub mod hook;
 mod host;
-mod label;
-mod log;
-mod method;
+pub mod job;
+pub mod label;
+pub mod log;
+pub mod method;
 mod name;
 mod reconcile;
+pub mod registry;
 mod route;
 mod run;
 mod running;
+pub mod s3_key;
 mod schedule;
 mod secret;
 mod settle;
-mod show;
+pub mod show;
 mod turn;
 mod unresolved;
 
@@ -51,27 +56,29 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
+use crate::dry_run::DryRunState;
 use roundel_base::access::Scope;
 use roundel_base::program::{Kind, Namespace, Program};
 use roundel_base::strong::request::Revision;
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
-pub use catalog::Device;
-pub(crate) use catalog::{HookTarget, Reach, S3Key, StoredS3Key, ring_zone};
-pub(crate) use define::name as definition_name;
-pub use define::{flag, slot};
-pub use method::to_json;
-pub(crate) use route::params_of;
-pub use show::exported_text;
-
 use self::budget::Budgets;
 use self::catalog::{Alias, Catalog, Script};
-pub use self::name::check_name_available;
 use self::name::is_replaceable;
 use super::Service;
 use super::method::Method;
 use super::registry::Registry;
+use crate::method::Secrecy;
+
+pub use catalog::Device;
+pub(crate) use catalog::{HookTarget, Reach, S3Key, StoredS3Key, ring_zone};
+pub(crate) use define::DefinitionName;
+pub use define::slot;
+pub(crate) use route::params_of;
+pub use show::exported_text;
+
+pub use self::name::check_name_available;
 
 /// The service's state for running scripts.
 #[derive(Default)]
@@ -130,8 +137,8 @@ impl Callee {
 
     /// Returns whether GET may call it. Scripts are excluded: they may write, and any web page can
     /// make a browser send a GET.
-    pub(super) fn reads(&self) -> bool {
-        matches!(&self.target, Target::BuiltIn(method) if method.reads)
+    pub(super) fn allows_get(&self) -> bool {
+        matches!(&self.target, Target::BuiltIn(method) if method.allows_get())
     }
 
     /// Returns the built-in method, or `None` for a script.
@@ -145,7 +152,7 @@ impl Callee {
     /// Returns the method's name if it takes or returns a secret.
     pub(super) fn secret(&self) -> Option<&'static str> {
         match &self.target {
-            Target::BuiltIn(method) if method.is_secret() => Some(method.name),
+            Target::BuiltIn(method) if method.secrecy == Secrecy::Secret => Some(method.name),
             _ => None,
         }
     }
@@ -168,6 +175,10 @@ impl Service {
         alert::ProgramAlerts(self)
     }
 
+    pub(crate) fn simulation<'a>(&'a self, dry: &'a DryRunState) -> dry_run::Simulation<'a> {
+        dry_run::Simulation { service: self, dry }
+    }
+
     pub(crate) fn secrets(&self) -> exposure::Secrets<'_> {
         exposure::Secrets(self)
     }
@@ -186,7 +197,8 @@ impl Service {
     }
 
     /// Resolves a name, in this order: a built-in method that cannot be replaced, a script, any
-    /// other built-in method, an alias. A leading underscore selects the built-in method.
+    /// other built-in method, an alias, a built-in method with hyphens in its name. A leading
+    /// underscore selects the built-in method.
     pub(super) fn resolve(&self, name: &str) -> Option<Callee> {
         let built_in = self.table().find(name);
         let is_free = match &built_in {
@@ -210,10 +222,15 @@ impl Service {
                 target: Target::BuiltIn(method),
             });
         }
-        let alias = alias?.clone();
+        let Some(alias) = alias.cloned() else {
+            let is_free = !self.is_defined(name) || name.starts_with('_');
+            return is_free
+                .then(|| self.table().find_spelt(name))?
+                .map(Callee::from);
+        };
         let target = match script(&alias.method) {
             Some(script) => Target::Script(script),
-            None => Target::BuiltIn(self.table().find(&alias.method)?),
+            None => Target::BuiltIn(self.table().find_spelt(&alias.method)?),
         };
         Some(Callee {
             alias: Some(alias),

@@ -2,11 +2,10 @@
 
 use roundel_base::program::{Kind, Program, Weekdays, When};
 use roundel_proto::schedule::zone;
-use roundel_wire::jsonrpc::nearest;
+use roundel_wire::jsonrpc::{Json, nearest};
 
 use super::catalog::{RingZone, Rule, read, ring_zone};
 use crate::Failure;
-use crate::method::Args;
 
 /// The shortest and the longest `duration`, in milliseconds.
 const DURATION_MS: (u64, u64) = (100, 366 * 86_400_000);
@@ -22,15 +21,16 @@ const WEEKDAYS: [&str; 7] = [
     "sunday",
 ];
 
-/// Parses when a timer fires, and copies those parameters into `rule`, whose `again` is already
-/// set.
-pub(super) fn timer(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
-    rule.at = args.text_of("at")?.map(Into::into);
-    rule.zone = args.text_of("zone")?.map(Into::into);
-    let weekdays = weekdays(args)?;
+/// Parses when a timer fires, and completes `rule`, which has `at`, `zone` and `again` already.
+pub(super) fn timer(
+    duration: Option<Json<'_>>,
+    days: Option<Json<'_>>,
+    rule: &mut Rule,
+) -> Result<When, Failure> {
+    let weekdays = weekdays(days)?;
     rule.weekdays = weekdays.map(names_of);
     let again = rule.again;
-    let duration = args.raw("duration").filter(|value| !value.is_null());
+
     match (duration, &rule.at) {
         (Some(value), None) if rule.zone.is_none() && weekdays.is_none() => {
             let ms = value.as_u64();
@@ -134,8 +134,8 @@ fn minute(text: &str) -> Option<u16> {
 }
 
 /// Parses `["sat", "sun"]` or `"mon-fri, sun"`.
-fn weekdays(args: &Args<'_>) -> Result<Option<Weekdays>, Failure> {
-    let Some(value) = args.raw("weekdays").filter(|value| !value.is_null()) else {
+fn weekdays(days: Option<Json<'_>>) -> Result<Option<Weekdays>, Failure> {
+    let Some(value) = days else {
         return Ok(None);
     };
     let list = || {

@@ -3,8 +3,7 @@
 //! Tokens, share links and the ring's own certificates end with that key, and a council's seat
 //! follows the roster. A new kind of secret that does neither belongs in [`list`].
 
-use serde_json::{Value, json};
-
+use roundel_base::health::{ExposedSecret, SecretKind};
 use roundel_base::id::Id;
 use roundel_base::program::{Kind, Program, Slot};
 
@@ -14,7 +13,6 @@ use super::device::url_secrets;
 use crate::Service;
 use crate::certificate::Stored;
 use crate::setting::Setting;
-use roundel_base::health::{ExposedSecret, SecretKind};
 
 /// The part of a value's hash that is stored.
 const DIGEST_BYTES: usize = 8;
@@ -40,11 +38,6 @@ impl Secret {
             slot: Some(slot.clone()),
             digests: values.into_iter().map(digest).collect(),
         }
-    }
-
-    pub(super) fn to_json(&self) -> Value {
-        let listed = &self.listed;
-        json!({"secret": listed.id, "kind": listed.kind.as_str(), "name": listed.name})
     }
 }
 

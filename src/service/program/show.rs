@@ -1,5 +1,7 @@
-//! Renders the program for an administrator, and for a backup.
+//! The methods that show the program to an administrator, and export it for a backup.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use roundel_base::call::{Call, Reply};
@@ -9,64 +11,125 @@ use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
 use super::catalog::ring_zone;
+use super::log::Run;
 use super::method::LISTS;
 use super::reconcile::{displayed, exported, route_of};
-use crate::method::Outcome;
-use crate::{Failure, Service};
+use crate::context::CallContext;
+use crate::method::{Outcome, encode_result};
+use crate::{Failure, Service, methods};
 
-impl Service {
-    /// Returns all definitions with their authors and states. Secrets of devices are masked.
-    pub(super) async fn get_program(&self) -> Outcome {
-        let program = self.env().program.borrow().clone();
-        let has_schedules = program.definitions().any(|(_, it, _)| it.duty.is_some());
-        let schedules = match has_schedules {
-            true => match self.board.call(Call::Duties).await? {
-                Reply::Duties(schedules) => schedules,
-                _ => Vec::new(),
-            },
-            false => Vec::new(),
-        };
-        let mut text = String::from("{");
-        for (kind, list, _) in LISTS {
-            text.push_str(&format!("\"{list}\":["));
-            for (index, (slot, definition, version)) in
-                listed(&program, kind).into_iter().enumerate()
-            {
-                if index > 0 {
-                    text.push(',');
-                }
-                let shown = displayed(definition);
-                text.push_str(shown.strip_suffix('}').unwrap_or(&shown));
-                let schedule = schedules.iter().find(|schedule| schedule.name == slot.name);
-                let more = serde_json::json!({
-                    "version": version.to_string(),
-                    "board": definition.author.board.to_string(),
-                    "by": by(definition.author.by),
-                    "key": hex::encode(definition.author.key),
-                    "duty": schedule.filter(|_| slot.shelf == Namespace::Named).map(schedule_row),
-                    "last": self.scripts().log.last(&slot.name),
-                });
-                text.push(',');
-                text.push_str(more.to_string().strip_prefix('{').unwrap_or("}"));
-            }
-            text.push_str("],");
-        }
-        text.push_str(&format!(
-            "\"unreadable\":{},\"older\":[]{}}}",
-            program.unreadable,
-            zone_member(&program)
-        ));
-        raw(text)
-    }
+methods! {
+    /// Shows all definitions, who made them, and the state of timers and triggers.
+    get_program: Admin, Ring, Reads, Plain;
+    /// Returns all definitions as set_program takes them, with the secrets of devices. Only over
+    /// TLS or on the board itself.
+    export_program: Admin, Ring, Reads, Secret;
+}
 
-    /// Returns all definitions in the form that `set_program` accepts, with the secrets of devices.
-    pub(super) fn export_program(&self) -> Outcome {
-        let program = self.env().program.borrow().clone();
-        let (text, unreadable) = (exported_text(&program), program.unreadable);
+/// The result of `get_program`. Each definition has its parameters and the members of
+/// [`DefinitionState`]. Secrets of devices are masked.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ProgramView {
+    pub methods: Vec<Box<RawValue>>,
+    pub timers: Vec<Box<RawValue>>,
+    pub triggers: Vec<Box<RawValue>>,
+    pub routes: Vec<Box<RawValue>>,
+    pub aliases: Vec<Box<RawValue>>,
+    pub devices: Vec<Box<RawValue>>,
+    pub unreadable: u64,
+    pub older: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+}
+
+/// The author of a definition, and the state of its runs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DefinitionState {
+    pub board: String,
+    pub by: String,
+    pub duty: Option<Duty>,
+    pub key: String,
+    pub last: Option<Run>,
+    pub version: String,
+}
+
+/// The schedule of a timer or trigger.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Duty {
+    pub board: Option<String>,
+    pub failures: u64,
+    pub lacks_clock: bool,
+    pub next_ms: Option<u64>,
+    pub runs_on: Option<String>,
+    pub skipped: u64,
+    pub waits_ms: Option<u64>,
+}
+
+/// The result of `export_program`.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Exported {
+    /// The parameters of `set_program`, with the secrets of devices.
+    pub program: Box<RawValue>,
+    pub unreadable: u64,
+}
+
+async fn get_program(service: &Service, (): (), _: &CallContext) -> Outcome<ProgramView> {
+    let program = service.env().program.borrow().clone();
+    let has_schedules = program.definitions().any(|(_, it, _)| it.duty.is_some());
+    let schedules = match has_schedules {
+        true => match service.board.call(Call::Duties).await? {
+            Reply::Duties(schedules) => schedules,
+            _ => Vec::new(),
+        },
+        false => Vec::new(),
+    };
+    let show = |(slot, definition, version): (&Slot, &Definition, Version)| {
+        let schedule = schedules.iter().find(|schedule| schedule.name == slot.name);
+        let state = encode_result(&DefinitionState {
+            board: definition.author.board.to_string(),
+            by: by(definition.author.by).into(),
+            duty: schedule
+                .filter(|_| slot.shelf == Namespace::Named)
+                .map(duty),
+            key: hex::encode(definition.author.key),
+            last: service.scripts().log.last(&slot.name),
+            version: version.to_string(),
+        })?;
+        let shown = displayed(definition);
         raw(format!(
-            "{{\"program\":{text},\"unreadable\":{unreadable}}}"
+            "{},{}",
+            shown.strip_suffix('}').unwrap_or(&shown),
+            &state.get()[1..]
         ))
-    }
+    };
+    let list = |kind| {
+        listed(&program, kind)
+            .into_iter()
+            .map(show)
+            .collect::<Outcome<_>>()
+    };
+    Ok(ProgramView {
+        methods: list(Kind::Method)?,
+        timers: list(Kind::Timer)?,
+        triggers: list(Kind::Trigger)?,
+        routes: list(Kind::Route)?,
+        aliases: list(Kind::Alias)?,
+        devices: list(Kind::Device)?,
+        unreadable: program.unreadable as u64,
+        older: Vec::new(),
+        zone: ring_zone(&program),
+    })
+}
+
+async fn export_program(service: &Service, (): (), _: &CallContext) -> Outcome<Exported> {
+    let program = service.env().program.borrow().clone();
+    Ok(Exported {
+        program: raw(exported_text(&program))?,
+        unreadable: program.unreadable as u64,
+    })
 }
 
 /// Returns a program, with its secrets, as the parameters of `set_program`.
@@ -93,11 +156,6 @@ fn zone_member(program: &Program) -> String {
     ring_zone(program).map(member).unwrap_or_default()
 }
 
-fn raw(text: String) -> Outcome {
-    RawValue::from_string(text)
-        .map_err(|error| Failure::new(Code::InternalError, error.to_string()))
-}
-
 fn by(by: Authority) -> &'static str {
     match by {
         Authority::Owner => "owner",
@@ -108,14 +166,19 @@ fn by(by: Authority) -> &'static str {
     }
 }
 
-fn schedule_row(schedule: &ScheduleView) -> serde_json::Value {
-    serde_json::json!({
-        "next_ms": schedule.next_ms,
-        "board": schedule.board.map(|id| id.to_string()),
-        "runs_on": schedule.runs_on.map(|id| id.to_string()),
-        "failures": schedule.failures,
-        "waits_ms": schedule.waits_ms,
-        "skipped": schedule.skipped,
-        "lacks_clock": schedule.lacks_clock,
-    })
+fn raw(text: String) -> Outcome {
+    RawValue::from_string(text)
+        .map_err(|error| Failure::new(Code::InternalError, error.to_string()))
+}
+
+fn duty(schedule: &ScheduleView) -> Duty {
+    Duty {
+        board: schedule.board.map(|id| id.to_string()),
+        failures: schedule.failures.into(),
+        lacks_clock: schedule.lacks_clock,
+        next_ms: schedule.next_ms,
+        runs_on: schedule.runs_on.map(|id| id.to_string()),
+        skipped: schedule.skipped.into(),
+        waits_ms: schedule.waits_ms.into(),
+    }
 }

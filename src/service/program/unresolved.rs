@@ -63,7 +63,7 @@ impl Service {
             found.is_some_and(|(it, _)| kinds.contains(&it.kind))
         };
         let uncallable = |name: String, kinds: &[Kind]| {
-            (self.table().find(&name).is_none() && !is(&name, kinds)).then_some(name)
+            (self.table().find_spelt(&name).is_none() && !is(&name, kinds)).then_some(name)
         };
         let name = match kind {
             Kind::Timer | Kind::Trigger => {

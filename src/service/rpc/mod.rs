@@ -14,7 +14,6 @@
 //! Source: JSON-RPC 2.0 §4 to §6.
 
 mod destination;
-mod handler;
 mod response;
 pub(crate) mod retry;
 
@@ -26,25 +25,23 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use roundel_base::access::{Access, Caller, Scope};
-use roundel_script::BoxFuture;
-
 use roundel_base::call::{CallError, WriteOutcome};
 use roundel_base::limit;
 use roundel_base::sync::lock;
+use roundel_script::BoxFuture;
 use roundel_security::rnd1::{Party, body_digest};
 use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Params, Request};
 
-use response::{Completed, emit};
-pub(crate) use response::{Dialect, RpcResponse};
-
-use super::call::{CallOptions, Denial, check_secret};
+use super::call::{Denial, check_secret};
 use super::context::CallContext;
-use super::method::{
-    ADD_COUNT, Args, Method, Outcome, ProgramMethod, Run, parse_message, watches_one_key,
-};
+use super::method::{Args, Method, Outcome, parse_message};
 use super::principal::Principal;
 use super::{Failure, Service};
-use crate::method::not_served;
+use crate::method::merge::ADD_COUNT;
+use crate::method::{Argument, Domain, Effect};
+use response::{Completed, emit};
+
+pub(crate) use response::{Dialect, RpcResponse};
 
 impl Service {
     /// Handles a client's document. `is_confidential` means that nobody on the LAN can read the
@@ -113,7 +110,7 @@ impl Service {
             return false;
         };
         let callee = self.resolve(&request.method);
-        let is_read = callee.is_some_and(|callee| callee.reads() && callee.scope() == Scope::Read);
+        let is_read = callee.is_some_and(|callee| callee.allows_get());
         request.id.is_some() && is_plain(&request) && is_read
     }
 
@@ -464,59 +461,43 @@ impl Service {
     /// Binds the parameters and runs the method.
     pub(super) async fn run_method(
         &self,
-        method: &Method,
+        method: &'static Method,
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
         let args = Args::bind(method, request)?;
-        let is_dry = is_dry(method, &args, context);
+        // Any request can be a dry run, and a method may also have a parameter for it.
+        let has_dry = || args.get("dry").and_then(|it| it.as_bool()) == Some(true);
+        let is_dry = context.dry.is_some() || (method.scope == Scope::Admin && has_dry());
         let run = || self.run_owned(method, &args, context);
-        let changes = method.replaces_key().then_some(&context.key_changes);
+        let changes =
+            (method.effect == Effect::ReplacesKey && !is_dry).then_some(&context.key_changes);
         changes.inspect(|it| it.note_start());
         let outcome = self.run_audited(method, context, is_dry, run).await;
         changes.inspect(|it| it.note_end());
         outcome
     }
 
-    /// Runs a method under the rules of ownership. Those on the board are checked as calls.
-    async fn run_owned(&self, method: &Method, args: &Args<'_>, context: &CallContext) -> Outcome {
-        if !matches!(method.run, Run::Board { .. }) {
-            self.publication()
-                .check_method(context.caller, method, args)?;
-            if method.changes() && self.keys().access != Access::Keyed {
-                let (ownership, run) = (self.ownership(), || self.run_bound(method, args, context));
-                return Box::pin(ownership.run_confirming(context, run)).await;
-            }
+    /// Runs a method under the rules of its domain and of ownership.
+    async fn run_owned(
+        &self,
+        method: &'static Method,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Outcome {
+        if method.domain == Domain::Files
+            && method.scope > Scope::Read
+            && let Some(bucket) = Argument::read("bucket", args.get("bucket"))?
+        {
+            self.check_bucket_reach(context.caller, &bucket)?;
         }
-        self.run_bound(method, args, context).await
-    }
-
-    async fn run_bound(&self, method: &Method, args: &Args<'_>, context: &CallContext) -> Outcome {
-        match method.run {
-            Run::Program(op) => self.run_program_method(op, args, context).await,
-            Run::File(op) => self.run_file_method(method, op, args, context).await,
-            Run::Notify(op) => self.notifier().run_method(op, args, context).await,
-            Run::Site(_) | Run::Council(_) => {
-                let mut front_ends = self.front_ends().iter();
-                let outcome =
-                    front_ends.find_map(|it| it.start_method(self, method, args, context));
-                outcome.ok_or_else(not_served)?.await
-            }
-            Run::Service(op) => handler::start(self, op, args, context).await,
-            Run::Here(answer) => answer(self.env(), args),
-            Run::Later(begin) => begin(self.env(), args)?.await,
-            Run::Board { call, result } => {
-                let call = call(args)?;
-                if method.replaces_key() && context.dry.is_none() {
-                    Box::pin(self.secrets().prepare_rotation(&call)).await;
-                }
-                let options = CallOptions {
-                    skips_triggers: args.skips_triggers()?,
-                    watches_one_key: watches_one_key(&call, args),
-                };
-                let reply = self.call_board(method, call, options, context).await?;
-                result(self.env(), args, reply)
-            }
+        let run = || (method.start)(self, method, args, context);
+        match method.domain != Domain::Board
+            && method.changes()
+            && self.keys().access != Access::Keyed
+        {
+            true => Box::pin(self.ownership().run_confirming(context, run)).await,
+            false => run().await,
         }
     }
 
@@ -543,14 +524,6 @@ impl Service {
             format!("no method '{shown}' is known; {hint}"),
         )
     }
-}
-
-/// Returns whether a call is a dry run. Any request can be one, and `set_program` also has a
-/// parameter for it.
-fn is_dry(method: &Method, args: &Args<'_>, context: &CallContext) -> bool {
-    let has_parameter = matches!(method.run, Run::Program(ProgramMethod::SetProgram));
-    context.dry.is_some()
-        || (has_parameter && args.raw("dry").and_then(|it| it.as_bool()) == Some(true))
 }
 
 /// Returns whether a request has no condition, and is for this board alone.

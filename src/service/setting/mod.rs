@@ -3,7 +3,7 @@
 //! Released boards know a fixed list of kinds, so newer settings are stored as tokens or webhooks,
 //! which those boards keep secret and replicate. No name reaches the slot of another type.
 
-mod separate;
+pub mod separate;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

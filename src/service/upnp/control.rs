@@ -455,7 +455,7 @@ mod tests {
             code,
             message: "told by another board".into(),
             data: None,
-            needs_confirmation: false,
+            remedy: crate::failure::Remedy::None,
         };
         for (rpc, expected) in [
             (-32_002, code::NOT_AUTHORIZED),

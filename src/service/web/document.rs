@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use crate::Environment;
 use crate::health;
-use crate::method::{is_waiting_to_join, standing};
+use crate::method::state::{is_waiting_to_join, standing};
 use roundel_base::access::Access;
 use roundel_base::call::{MemberView, Overview, VotersView};
 use roundel_base::endpoint::Name;

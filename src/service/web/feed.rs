@@ -22,16 +22,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
-use crate::Service;
-use crate::health::{GUEST, Report};
-use crate::method::{Outcome, View, labels, render_view};
-use crate::race;
 use roundel_base::call::{Event, MemberView, Overview, VotersView};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_base::time::Now;
+
+use crate::health::{GUEST, Report};
+use crate::method::state::{ClusterState, Events, NodeState};
+use crate::method::stats::NodeStats;
+use crate::method::{Outcome, encode_result, labels};
+use crate::{Service, race};
 
 /// The time after which a browser reconnects to a broken stream, in milliseconds.
 const RETRY_MS: u64 = 1_000;
@@ -183,8 +185,22 @@ impl Service {
     pub async fn listen(&self, source: IpAddr) -> Option<Subscription> {
         let mut text = format!("retry: {RETRY_MS}\n\n");
         if let Some(report) = self.health().try_report(GUEST).await {
-            let views = [View::Node, View::Cluster, View::Stats];
-            self.write_views(&mut text, &views, &report.overview);
+            let (env, overview) = (self.env(), &report.overview);
+            write_message(
+                &mut text,
+                "node",
+                encode_result(&NodeState::new(env, overview)),
+            );
+            write_message(
+                &mut text,
+                "cluster",
+                encode_result(&ClusterState::new(env, overview)),
+            );
+            write_message(
+                &mut text,
+                "stats",
+                encode_result(&NodeStats::new(env, overview)),
+            );
             text += &health_message(&report);
         }
         let event = self.write_events(&mut text, 0).unwrap_or_default();
@@ -235,10 +251,21 @@ impl Service {
             let has_changed = ring != sent.ring || labels != sent.labels;
             if has_changed || sent.polls.is_multiple_of(POLLS_PER_CLUSTER) {
                 (sent.ring, sent.labels) = (ring, labels);
-                self.write_views(&mut text, &[View::Cluster], &overview);
+                let state = ClusterState::new(self.env(), &overview);
+                write_message(&mut text, "cluster", encode_result(&state));
             }
             if sent.polls.is_multiple_of(POLLS_PER_STATS) {
-                self.write_views(&mut text, &[View::Node, View::Stats], &overview);
+                let env = self.env();
+                write_message(
+                    &mut text,
+                    "node",
+                    encode_result(&NodeState::new(env, &overview)),
+                );
+                write_message(
+                    &mut text,
+                    "stats",
+                    encode_result(&NodeStats::new(env, &overview)),
+                );
             }
             if has_changed || sent.polls.is_multiple_of(POLLS_PER_STATS) {
                 text += &health;
@@ -250,12 +277,6 @@ impl Service {
         text.into()
     }
 
-    fn write_views(&self, text: &mut String, views: &[View], overview: &Overview) {
-        for &view in views {
-            write_message(text, view.as_str(), render_view(view, self.env(), overview));
-        }
-    }
-
     /// Writes the events after number `after`, and returns the number of the last one.
     fn write_events(&self, text: &mut String, after: u64) -> Option<u64> {
         let entries = (self.env().journal).read(after, self.publication().restricts(GUEST));
@@ -263,14 +284,17 @@ impl Service {
         write_message(
             text,
             "events",
-            crate::method::events(&self.env().journal, &entries),
+            encode_result(&Events::new(&self.env().journal, entries)),
         );
         Some(last)
     }
 }
 
 fn health_message(report: &Report) -> String {
-    format!("event: health\ndata: {}\n\n", report.to_json())
+    format!(
+        "event: health\ndata: {}\n\n",
+        serde_json::json!(report.view())
+    )
 }
 
 /// Appends a server-sent event. A failed result is skipped; the next poll tries again.

@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 
 use roundel::base::id::Id;
-use roundel::service::method::Table;
 
 use super::*;
 
@@ -117,7 +116,8 @@ async fn replayed_requests_are_never_accepted() {
     for (boot, id) in [(5, "fake"), (4, "other")] {
         let mut env = harness.unserved.service.env().clone();
         (env.boot, env.id, env.seed) = (boot, Id::of(id.as_bytes()), [7; 32]);
-        let service = crate::fake::service_of(&harness.unserved.board, env, Table::standard());
+        let service =
+            crate::fake::service_of(&harness.unserved.board, env, roundel::node::method_table());
         for request in &all {
             assert_eq!(service.handle(request).await.status, 401, "{boot} {id}");
         }

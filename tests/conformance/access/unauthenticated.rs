@@ -16,10 +16,10 @@ async fn unauthenticated_client_reads_a_keyed_cluster_but_cannot_write() {
     let answer = harness.handle(&rpc_request(&state)).await;
     let body: Value = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!(body["result"]["access"], "keyed");
-    let table = roundel::service::method::Table::standard();
+    let table = roundel::node::method_table();
     let restricted = table.methods().iter().filter(|it| it.scope > Scope::Read);
     for method in restricted {
-        for name in [method.name].iter().chain(method.aliases) {
+        for name in [method.name.to_owned(), method.name.replace('_', "-")] {
             let call = json!({"jsonrpc": "2.0", "id": 1, "method": name, "params": {}});
             let answer = harness.handle(&rpc_request(&call)).await;
             assert_unauthorised(&answer);
@@ -64,7 +64,7 @@ async fn a_cluster_that_trusts_its_lan_accepts_writes_only_from_it() {
 
 #[tokio::test]
 async fn unauthenticated_client_never_changes_the_ring() {
-    let table = roundel::service::method::Table::standard();
+    let table = roundel::node::method_table();
     let methods = table.methods().iter();
     let restricted: Vec<_> = methods.filter(|it| it.scope == Scope::Admin).collect();
     for name in [

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use nix::unistd::{Uid, setfsuid};
 use roundel::base::access::Scope;
-use roundel::service::method::{Method, Table, Takes};
+use roundel::service::method::{Method, Takes};
 use roundel_test_support::lab::netns::Agent;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Lab, ring};
@@ -116,7 +116,7 @@ fn params_of(method: &Method) -> BTreeSet<String> {
         json!({"key": "strong/alarm", "prefix": "strong/", "wait_s": 0}),
         json!({"key": "a.jpg", "bucket": "photos", "encoding": "text"}),
     ];
-    let takes = |name: &str| match method.takes {
+    let takes = |name: &str| match method.takes() {
         Takes::Params(all) => all.iter().any(|it| it.name == name),
         Takes::Anything => false,
     };
@@ -129,7 +129,7 @@ fn params_of(method: &Method) -> BTreeSet<String> {
 
 /// Returns batches of all reading calls: plain, as a dry run, and forwarded to every board.
 fn batches() -> Vec<String> {
-    let table = Table::standard();
+    let table = roundel::node::method_table();
     let reading = table.methods().iter().filter(|it| it.scope == Scope::Read);
     let calls = reading.flat_map(|it| params_of(it).into_iter().map(|params| (it.name, params)));
     let calls = calls.chain(["peek", "glance"].map(|name| (name, "{}".to_owned())));

@@ -24,7 +24,6 @@ use roundel::security::key::ClusterKey;
 use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Sent};
 use roundel::security::token::Token;
-use roundel::service::method::Table;
 use roundel_test_support::lab::netns::Agent;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Lab, ring};
@@ -460,7 +459,7 @@ fn access_matches_table_for_every_caller_and_route() {
         names.map(|name| (name, *scope))
     });
     let needs: BTreeMap<&str, Scope> = needs.collect();
-    let table = Table::standard();
+    let table = roundel::node::method_table();
     let known: BTreeSet<&str> = table.methods().iter().map(|method| method.name).collect();
     let named: BTreeSet<&str> = needs.keys().copied().collect();
     assert_eq!(known, named, "the table names every method");

@@ -1,5 +1,6 @@
 //! The proof of an entry, which needs only the council's id to be verified.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
@@ -20,18 +21,23 @@ pub enum PathStep {
 }
 
 /// Shows that an entry was part of the council's state at a height.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Proof {
     /// The entry.
+    #[schemars(with = "serde_json::Value")]
     pub entry: Entry,
     /// The way from its leaf to the block's root.
+    #[schemars(with = "serde_json::Value")]
     pub path: Vec<PathStep>,
     /// A decided block.
+    #[schemars(with = "serde_json::Value")]
     pub block: Header,
     /// The votes for that block.
+    #[schemars(with = "serde_json::Value")]
     pub certificate: Certificate,
     /// The charters up to the one under which the votes were cast.
+    #[schemars(with = "serde_json::Value")]
     pub charters: Charters,
 }
 

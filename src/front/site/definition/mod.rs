@@ -19,7 +19,7 @@ use roundel_base::site::{RATE_KIB_DEFAULT, Share, SiteName};
 use roundel_offsite::ContentId;
 use roundel_service::Failure;
 use roundel_service::front::site::Membership;
-use roundel_service::method::Args;
+use roundel_service::method::result::texts;
 use roundel_service::program::slot;
 
 use crate::wire::{Address, Origin, When};
@@ -98,9 +98,9 @@ impl Site {
     }
 
     /// Applies the parameter `map_port`, if it is given.
-    pub(super) fn set_map_port(&mut self, args: &Args<'_>) -> Result<(), Failure> {
-        if args.raw("map_port").is_some_and(|value| !value.is_null()) {
-            self.map_port = roundel_service::program::flag(args, "map_port")?;
+    pub(super) fn set_map_port(&mut self, map_port: Option<bool>) -> Result<(), Failure> {
+        if let Some(map_port) = map_port {
+            self.map_port = map_port;
             if self.map_port && self.mapped_ports().next().is_none() {
                 return Err(Failure::params(
                     "only a site that was invited with 'reach' needs a port; leave 'map_port' out",

@@ -1,7 +1,5 @@
 //! The keeper of a whole ring: the owner's settings, and the parts that follow the source's list.
 
-use serde_json::{Value, json};
-
 use roundel_base::access::{Caller, Scope};
 use roundel_base::object::BucketName;
 use roundel_base::object::history::Settings;
@@ -11,19 +9,21 @@ use roundel_proto::object::history::View;
 use roundel_proto::object::{ListRequest, ObjectError};
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
-use roundel_service::method::Args;
-use roundel_service::program::flag;
+use roundel_service::method::Outcome;
+use roundel_service::method::result::texts;
 use roundel_wire::jsonrpc::Code;
 
 use super::bucket_names;
 use crate::Sites;
-use crate::copy::{BYTES_MAX, KEEP_DAYS_DEFAULT, KEEP_DAYS_MAX, bucket_stem};
+use crate::copy::{KEEP_DAYS_DEFAULT, bucket_stem};
 use crate::definition::ring::{
     COPY_SLOT, Form, KeptRing, LIST_SLOT, Part, PartList, RingCopy, Stored, ring_slot,
 };
 use crate::definition::{Site, SiteCopy, old_bucket};
 use crate::machine::copy::set_normal;
 use crate::method::EVERYTHING;
+use crate::params::SetCopy;
+use crate::result::CopyChange;
 use crate::wire::{Hello, KEPT_KEYS_MAX, PARTS_MAX};
 
 /// A part stays at least this long, so that a source cannot wear out the SD cards with its list.
@@ -35,17 +35,14 @@ impl Sites<'_> {
         &self,
         site: &Site,
         only: Option<&Share>,
-        args: &Args<'_>,
+        params: &SetCopy,
         context: &CallContext,
-    ) -> Result<Value, Failure> {
+    ) -> Outcome<CopyChange> {
         let name = &site.name;
-        let max_bytes = args.number("max_bytes", 1, BYTES_MAX)?;
-        let (keep_days, stops) = (
-            args.number("keep_days", 1, KEEP_DAYS_MAX)?,
-            flag(args, "stop")?,
-        );
+        let max_bytes = params.max_bytes;
+        let (keep_days, stops) = (params.keep_days, params.stop);
         let changes_all = stops || max_bytes.is_some() || keep_days.is_some();
-        if args.bucket("bucket")?.is_some() || (only.is_some() && changes_all) {
+        if params.bucket.is_some() || (only.is_some() && changes_all) {
             return Err(Failure::params(format!(
                 "site {name} is kept as a whole, under one limit; change that copy with `roundel \
                  site keep {name}`, without a share or a bucket"
@@ -63,7 +60,7 @@ impl Sites<'_> {
         copy.max_bytes = max_bytes.unwrap_or(copy.max_bytes);
         copy.keep_days = keep_days.unwrap_or(copy.keep_days);
         copy.requested = self.service.rng().random();
-        let accepted = self.answer_holds(&mut kept, only, args, context).await?;
+        let accepted = self.answer_holds(&mut kept, only, params, context).await?;
         if context.dry.is_none()
             && known.as_ref().map(|it| it.copy.keep_days) != Some(kept.copy.keep_days)
         {
@@ -85,10 +82,12 @@ impl Sites<'_> {
         self.service.define(changes, context).await?;
         let part = only.and_then(|it| self.definitions().copy(name, it, false).cloned());
         let share = only.map_or(EVERYTHING.to_owned(), Share::to_string);
-        Ok(
-            json!({"site": name, "share": share, "bucket": part.map(|it| it.target),
-            "accepted": accepted}),
-        )
+        Ok(CopyChange {
+            accepted: Some(texts(accepted)),
+            bucket: part.map(|it| it.target.to_string()),
+            share,
+            site: name.to_string(),
+        })
     }
 
     /// Returns a new copy, whose first parts are the copies that this ring has of the site.
@@ -146,15 +145,11 @@ impl Sites<'_> {
         &self,
         kept: &mut KeptRing,
         only: Option<&Share>,
-        args: &Args<'_>,
+        params: &SetCopy,
         context: &CallContext,
     ) -> Result<Vec<Share>, Failure> {
-        let (normal, sites, site) = (
-            args.switch("normal")?,
-            self.definitions(),
-            kept.copy.site.clone(),
-        );
-        let accepts = flag(args, "accept_removals")? || normal == Some(true);
+        let (normal, sites, site) = (params.normal, self.definitions(), kept.copy.site.clone());
+        let accepts = params.accept_removals || normal == Some(true);
         let parts = sites.parts(&site, false);
         let parts = parts.filter(|part| only.is_none_or(|share| part.origin.share() == share));
         let parts = Vec::from_iter(parts.filter(|part| !accepts || self.is_held(part)));
@@ -181,7 +176,7 @@ impl Sites<'_> {
             .collect())
     }
 
-    async fn stop_ring_copy(&self, site: &Site, context: &CallContext) -> Result<Value, Failure> {
+    async fn stop_ring_copy(&self, site: &Site, context: &CallContext) -> Outcome<CopyChange> {
         let (name, sites) = (&site.name, self.definitions());
         if !sites.kept_rings.contains_key(name) {
             let reason = "there is no such copy; see `roundel site list`";
@@ -192,7 +187,11 @@ impl Sites<'_> {
         for part in sites.parts(name, false) {
             self.release_copy(part, context).await;
         }
-        Ok(json!({"site": name, "share": EVERYTHING, "bucket": null}))
+        Ok(CopyChange {
+            share: EVERYTHING.into(),
+            site: name.to_string(),
+            ..CopyChange::default()
+        })
     }
 
     /// A part's hold is its only warning, so that the keeper has one question to answer.

@@ -1,7 +1,5 @@
 //! The key of a whole-ring copy at its source: how it is made, shown, sent and taken over.
 
-use serde_json::{Value, json};
-
 use roundel_base::access::{Caller, Scope};
 use roundel_base::program::{Definition, Slot};
 use roundel_base::site::SiteName;
@@ -9,7 +7,7 @@ use roundel_base::time::WallTime;
 use roundel_offsite::{CopyKey, KeyFile, KeyFiles, PlainFiles};
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
-use roundel_service::method::Args;
+use roundel_service::method::Outcome;
 use roundel_wire::jsonrpc::Code;
 
 use crate::Sites;
@@ -17,6 +15,8 @@ use crate::definition::offer::Offer;
 use crate::definition::ring::{Form, Stored};
 use crate::definition::{Definitions, Site, SiteCopy};
 use crate::machine::copy::Restore;
+use crate::params::UnlockCopy;
+use crate::result::Unlocked;
 use crate::wire::{Encryption, Hello};
 
 impl Definitions {
@@ -188,23 +188,13 @@ impl Sites<'_> {
         })
     }
 
-    /// Implements `get_copy_key`.
-    pub(crate) fn get_copy_key(&self, args: &Args<'_>) -> Result<Value, Failure> {
-        let site = self.site_named(args, "site")?;
-        Ok(json!({"site": site.name, "key": self.known_offer(&site)?.key.to_string()}))
-    }
-
     /// Implements `unlock_copy`.
-    pub(crate) async fn unlock_copy(
+    pub(crate) async fn unlock(
         &self,
-        args: &Args<'_>,
+        params: &UnlockCopy,
         context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let site = self.site_named(args, "site")?;
-        let reason = "parameter 'secret' must be the key from the recovery sheet, or the password";
-        let secret = args
-            .text_of("secret")?
-            .ok_or_else(|| Failure::params(reason))?;
+    ) -> Outcome<Unlocked> {
+        let (site, secret) = (self.known_site(&params.site)?, &params.secret);
         self.refresh().await;
         let keeper = self
             .current_hello(&site)
@@ -214,7 +204,7 @@ impl Sites<'_> {
             let reason = format!("site {name} keeps no encrypted copy; restore without a key");
             return Err(Failure::new(Code::NotFound, reason));
         }
-        let mut key = files.typed_key(&secret);
+        let mut key = files.typed_key(secret);
         let has_sheet = key.is_some();
         for settings in files.password_settings() {
             if key.is_none() {
@@ -251,7 +241,9 @@ impl Sites<'_> {
             .into_iter()
             .chain([confirmed]);
         self.service.define(changes.collect(), context).await?;
-        Ok(json!({"site": name}))
+        Ok(Unlocked {
+            site: name.to_string(),
+        })
     }
 
     /// Refuses a restore that could not open the copy.

@@ -13,8 +13,6 @@ use roundel_proto::object::ObjectError;
 use roundel_service::Failure;
 use roundel_service::front::portable::{Portable, PortableSettings};
 use roundel_service::front::site::{OffSite, OffSiteState};
-use roundel_service::method::Args;
-use roundel_service::program::flag;
 use roundel_wire::jsonrpc::Code;
 
 use crate::Sites;
@@ -22,7 +20,8 @@ use crate::definition::offer::Offer;
 use crate::definition::ring::Sharing;
 use crate::definition::{Definitions, Site};
 use crate::machine::value::file_of;
-use crate::method::{is_everything, texts};
+use crate::method::{EVERYTHING, texts};
+use crate::params::SetSite;
 use crate::state::Inventory;
 use crate::wire::{BUCKETS_MAX, Hello, Refusal, reason};
 
@@ -137,16 +136,16 @@ impl Sites<'_> {
     pub(crate) async fn set_sharing(
         &self,
         site: &mut Site,
-        args: &Args<'_>,
+        params: &SetSite,
     ) -> Result<Option<Offer>, Failure> {
         let mut changed = None;
-        if is_everything(args, "unshare") {
+        if params.unshare.as_deref() == Some(EVERYTHING) {
             let reason = "this ring is not shared as a whole; see `roundel site list`";
             let sharing = site.sharing.take().ok_or_else(|| Failure::params(reason))?;
             let offer = changed.insert(self.offer_or_new(&site.name));
             (offer.left_out, offer.readable) = (sharing.left_out, Vec::new());
         }
-        if is_everything(args, "share") && site.sharing.is_none() {
+        if params.share.as_deref() == Some(EVERYTHING) && site.sharing.is_none() {
             self.refresh().await;
             let restore = self.definitions().ring_restores.get(&site.name).cloned();
             if self
@@ -167,11 +166,11 @@ impl Sites<'_> {
                 left_out: std::mem::take(&mut offer.left_out),
             });
         }
-        if flag(args, "has_sheet")? {
+        if params.has_sheet {
             let offer = changed.clone().map_or_else(|| self.known_offer(site), Ok)?;
             site.sheet = Some(offer.key.id());
         }
-        if let Some(names) = texts(args, "leave_out", BUCKETS_MAX)? {
+        if let Some(names) = texts(&params.leave_out, "leave_out", BUCKETS_MAX)? {
             self.set_left_out(site, names).await?;
         }
         Ok(changed)

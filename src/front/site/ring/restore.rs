@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
-
 use roundel_base::access::{Caller, Scope};
 use roundel_base::object::BucketName;
 use roundel_base::rng::RngExt;
@@ -14,8 +12,7 @@ use roundel_base::site::{CopyProblem, CopyStatus, Share};
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
 use roundel_service::front::portable::Portable;
-use roundel_service::method::Args;
-use roundel_service::program::flag;
+use roundel_service::method::Outcome;
 use roundel_wire::jsonrpc::Code;
 
 use super::offer::{SettingsFile, all_keys};
@@ -26,6 +23,8 @@ use crate::definition::ring::{RESTORE_SLOT, RestorePart, RingRestore, Sharing, S
 use crate::definition::{Site, SiteCopy};
 use crate::machine::copy::{Host, Restore, read_settings};
 use crate::method::EVERYTHING;
+use crate::params::RestoreCopy;
+use crate::result::CopyChange;
 use crate::wire::{BUCKETS_MAX, Hello};
 
 fn is_held(status: &CopyStatus) -> bool {
@@ -38,15 +37,15 @@ impl Sites<'_> {
     pub(crate) async fn restore_ring(
         &self,
         (site, only_keys): (&Site, bool),
-        args: &Args<'_>,
+        params: &RestoreCopy,
         context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let is_given = |name| args.raw(name).is_some_and(|value| !value.is_null());
-        if !only_keys && ["to", "old", "prefix", "as_of"].into_iter().any(is_given) {
+    ) -> Outcome<CopyChange> {
+        let is_narrow = params.to.is_some() || params.old.is_some() || params.prefix.is_some();
+        if !only_keys && (is_narrow || params.as_of.is_some()) {
             let reason = "a target, a prefix, a time and old files are for one bucket; name it";
             return Err(Failure::params(reason));
         }
-        let (name, sites, stops) = (&site.name, self.definitions(), flag(args, "stop")?);
+        let (name, sites, stops) = (&site.name, self.definitions(), params.stop);
         let restore = match (sites.ring_restores.get(name), stops) {
             (None, true) => {
                 let reason = "there is no such restore; see `roundel site list`";
@@ -67,7 +66,7 @@ impl Sites<'_> {
                     ..known.clone()
                 })
             }
-            _ => Some(self.new_restore((site, only_keys), args).await?),
+            _ => Some(self.new_restore((site, only_keys), params).await?),
         };
         let parts = restore.iter().flat_map(|it| &it.parts);
         let mut changes =
@@ -81,19 +80,20 @@ impl Sites<'_> {
         for part in sites.parts(name, true).filter(|_| stops) {
             self.release_copy(part, context).await;
         }
-        Ok(
-            json!({"site": name, "share": if only_keys { "keys:" } else { EVERYTHING },
-            "bucket": null}),
-        )
+        Ok(CopyChange {
+            share: if only_keys { "keys:" } else { EVERYTHING }.into(),
+            site: name.to_string(),
+            ..CopyChange::default()
+        })
     }
 
     async fn new_restore(
         &self,
         (site, only_keys): (&Site, bool),
-        args: &Args<'_>,
+        params: &RestoreCopy,
     ) -> Result<RingRestore, Failure> {
-        let as_of_ms = self.service.histories().time(args, "as_of").await?;
-        let before_change = args.switch("before_change")?.or(only_keys.then_some(false));
+        let as_of_ms = self.service.histories().time(params.as_of.clone()).await?;
+        let before_change = params.before_change.or(only_keys.then_some(false));
         self.refresh().await;
         let name = &site.name;
         let keeper = self.current_hello(site).ok_or_else(|| self.no_link(site))?;

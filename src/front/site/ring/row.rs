@@ -1,36 +1,34 @@
 //! Describes a whole ring's copy: each part, its encryption, and what its restore lacks.
 
-use serde_json::{Value, json};
-
 use roundel_base::health::sentences;
 use roundel_base::site::Share;
 use roundel_base::text::counted;
+use roundel_service::method::result::texts;
 
 use super::key::report_folder;
 use super::summary::{PartStatus, title};
 use crate::definition::ring::{Form, RestorePart, RingRestore};
 use crate::machine::copy::REPORT_BUCKET;
 use crate::problem::{SiteProblem, missing_files};
-use crate::report::{SiteView, extend};
+use crate::report::SiteView;
+use crate::result::{Encryption, PartRow, Restored};
 use crate::wire::Hello;
 
 impl SiteView<'_> {
     /// Returns a row for each bucket, and one for the keys and scripts.
-    pub(super) fn part_rows(&self, parts: &[PartStatus<'_>]) -> Vec<Value> {
+    pub(super) fn part_rows(&self, parts: &[PartStatus<'_>]) -> Vec<PartRow> {
         let (mut buckets, keys): (Vec<_>, Vec<_>) =
             parts.iter().partition(|it| it.share.bucket().is_some());
         buckets.sort_by_key(|it| &it.share);
-        let bucket_row = |part: &&PartStatus<'_>| {
-            let names = json!({"share": part.share, "title": part.share,
-                "bucket": part.copy.map(|it| &it.target)});
-            self.sum_row(names, &[part])
+        let bucket_row = |part: &&PartStatus<'_>| PartRow {
+            bucket: part.copy.map(|it| it.target.to_string()),
+            ..self.sum_row(&part.share.to_string(), &part.share.to_string(), &[part])
         };
-        let names = json!({"share": "keys:", "title": "keys and scripts", "bucket": null});
-        let keys = (!keys.is_empty()).then(|| self.sum_row(names, &keys));
+        let keys = (!keys.is_empty()).then(|| self.sum_row("keys:", "keys and scripts", &keys));
         buckets.iter().map(bucket_row).chain(keys).collect()
     }
 
-    fn sum_row(&self, mut row: Value, parts: &[&PartStatus<'_>]) -> Value {
+    fn sum_row(&self, share: &str, title: &str, parts: &[&PartStatus<'_>]) -> PartRow {
         let files = || parts.iter().filter(|it| it.share != Share::Settings);
         let sum =
             |of: fn(&PartStatus<'_>) -> u64| files().map(|it| of(it)).fold(0, u64::saturating_add);
@@ -41,20 +39,23 @@ impl SiteView<'_> {
             }
             (_, None) => false,
         };
-        let sums = json!({"objects": sum(|it| it.status.objects),
-            "bytes": sum(|it| it.status.bytes),
-            "lacking": sum(|it| it.status.lacking),
-            "lacking_bytes": sum(|it| it.status.lacking_bytes),
-            "whole_at": parts.iter().map(|it| it.status.whole_at).min().flatten(),
-            "running": parts.iter().any(|it| it.status.running),
-            "held": parts.iter().any(|it| it.is_held()),
-            "readable": parts.iter().any(is_readable)});
-        extend(&mut row, sums);
-        row
+        PartRow {
+            bucket: None,
+            bytes: sum(|it| it.status.bytes),
+            held: parts.iter().any(|it| it.is_held()),
+            lacking: sum(|it| it.status.lacking),
+            lacking_bytes: sum(|it| it.status.lacking_bytes),
+            objects: sum(|it| it.status.objects),
+            readable: parts.iter().any(is_readable),
+            running: parts.iter().any(|it| it.status.running),
+            share: share.into(),
+            title: title.into(),
+            whole_at: parts.iter().map(|it| it.status.whole_at).min().flatten(),
+        }
     }
 
     /// Adds to the row of a restore how it differs from what the source had.
-    pub(super) fn add_findings(&self, row: &mut Value, restore: &RingRestore) {
+    pub(super) fn add_findings(&self, row: &mut CopyRow, restore: &RingRestore) {
         let done = || restore.parts.iter().filter(|it| it.is_done);
         let titles = |is_named: fn(&RestorePart) -> bool| {
             Vec::from_iter(done().filter(|it| is_named(it)).map(|it| title(&it.share)))
@@ -100,12 +101,21 @@ impl SiteView<'_> {
                 _ => format!("The copy's values, and any missing names, are in {it}."),
             }),
         ];
-        if found.iter().any(Option::is_some) && row["problem"].is_null() {
-            row["problem"] = sentences(found.into_iter().flatten()).into();
+        if found.iter().any(Option::is_some) && row.problem.is_none() {
+            row.problem = sentences(found.into_iter().flatten()).into();
         }
-        let more = json!({"missing": missing, "missing_parts": parts, "skipped": skipped,
-            "skipped_keys": restore.skipped_keys, "left_out": left_out, "report": report});
-        extend(row, more);
+        row.missing = Some(missing);
+        row.ring_restore = Some(Restored {
+            beside: texts(restore.parts.iter().filter_map(|it| it.bucket.as_ref())),
+            left_out,
+            missing_parts: parts,
+            note: restore.note.clone(),
+            only_keys: restore.only_keys,
+            report,
+            skipped,
+            skipped_keys: restore.skipped_keys.clone(),
+            stopped: restore.is_stopped,
+        });
     }
 
     fn keeper(&self) -> Option<&Hello> {
@@ -163,15 +173,19 @@ impl SiteView<'_> {
         (waits || !hello.can_encrypt()).then_some(!hello.can_encrypt())
     }
 
-    pub(super) fn encryption_row(&self) -> Value {
+    pub(super) fn encryption_row(&self) -> Option<Encryption> {
         if self.site.sharing.is_none() && self.keeper().is_none() {
-            return Value::Null;
+            return None;
         }
         let [has_sheet, has_password] = self.ways_to_open();
-        json!({"has_sheet": has_sheet, "has_password": has_password,
-            "is_locked": self.keeper().is_some_and(|it| self.sites.is_locked(&self.site.name, it)),
-            "readable": Vec::from_iter(self.readable_parts().into_iter().map(title)),
-            "waits_for": self.waits_for_keeper().map(|it| if it { "keeper" } else { "owner" })})
+        Some(Encryption {
+            has_password,
+            has_sheet,
+            is_locked: (self.keeper()).is_some_and(|it| self.sites.is_locked(&self.site.name, it)),
+            readable: self.readable_parts().into_iter().map(title).collect(),
+            waits_for: (self.waits_for_keeper())
+                .map(|it| if it { "keeper" } else { "owner" }.into()),
+        })
     }
 
     pub(super) fn encryption_problems(&self) -> Vec<SiteProblem> {

@@ -1,13 +1,13 @@
 //! Adds up the parts of a whole ring, so that each direction has one row and few problems.
 
-use serde_json::{Value, json};
-
 use roundel_base::site::{CopyProblem, CopyStatus, Share};
+use roundel_service::method::result::texts;
 
 use crate::definition::SiteCopy;
 use crate::method::EVERYTHING;
 use crate::problem::{CopyName, SiteProblem, own_problem, remote_ring_problem};
-use crate::report::{INCOMPLETE_TIME_MAX, SiteView, extend, incomplete};
+use crate::report::{INCOMPLETE_TIME_MAX, SiteView, incomplete};
+use crate::result::{CopyRow, RingDetails, RingParts};
 
 /// One part, as this board knows it.
 pub(super) struct PartStatus<'a> {
@@ -160,7 +160,7 @@ impl SiteView<'_> {
         })
     }
 
-    fn ring_row(&self, parts: &[PartStatus<'_>], is_inbound: bool) -> Value {
+    fn ring_row(&self, parts: &[PartStatus<'_>], is_inbound: bool) -> CopyRow {
         let problems = troubled(parts).into_iter().flatten();
         let problems = problems.filter_map(|it| self.explain(parts, it, true));
         let problem = Some(Vec::from_iter(problems).join(" ")).filter(|it| !it.is_empty());
@@ -176,54 +176,52 @@ impl SiteView<'_> {
         let is_earlier = parts
             .iter()
             .any(|it| it.status.problem == Some(CopyProblem::OtherRing));
-        let mut row = self.status_row(&Share::Settings, &total(parts), problem, is_inbound);
-        let more = json!({"share": EVERYTHING, "held": !held.is_empty(), "held_parts": held,
-            "parts": self.part_rows(parts),
-            "earlier_ring": is_earlier, "waiting_parts": names(|it| it.status.whole_at.is_none())});
-        extend(&mut row, more);
-        row
+        CopyRow {
+            earlier_ring: is_earlier,
+            held: !held.is_empty(),
+            ring: Some(RingParts {
+                held_parts: held,
+                parts: self.part_rows(parts),
+                waiting_parts: names(|it| it.status.whole_at.is_none()),
+            }),
+            share: EVERYTHING.into(),
+            ..self.status_row(&Share::Settings, &total(parts), problem, is_inbound)
+        }
     }
 
     /// Returns the members of a site's row that describe whole rings.
-    pub(crate) fn ring_details(&self) -> Value {
+    pub(crate) fn ring_details(&self) -> RingDetails {
         let (name, hello) = (&self.site.name, self.pairing.hello.as_ref());
-        let kept = self.sites.kept_rings.get(name).map(|kept| {
-            let mut row = self.ring_row(&self.own_parts(false), true);
-            let (max_bytes, keep_days) = (kept.copy.max_bytes, kept.copy.keep_days);
-            extend(
-                &mut row,
-                json!({"max_bytes": max_bytes, "keep_days": keep_days}),
-            );
-            row
+        let kept = self.sites.kept_rings.get(name).map(|kept| CopyRow {
+            keep_days: Some(Some(kept.copy.keep_days)),
+            max_bytes: Some(Some(kept.copy.max_bytes)),
+            ..self.ring_row(&self.own_parts(false), true)
         });
-        let restore = self.sites.ring_restores.get(name).map(|restore| {
+        let known = self.sites.ring_restores.get(name);
+        let restore = known.map(|restore| {
             let mut row = self.ring_row(&self.own_parts(true), true);
             self.add_findings(&mut row, restore);
-            let beside = restore.parts.iter().filter_map(|it| it.bucket.as_ref());
-            let more = json!({"restore": true, "done": restore.is_done(), "waiting_parts": [],
-                "stopped": restore.is_stopped, "note": restore.note,
-                "beside": Vec::from_iter(beside), "only_keys": restore.only_keys});
-            extend(&mut row, more);
+            (row.restore, row.done) = (true, restore.is_done());
+            row.ring.iter_mut().for_each(|it| it.waiting_parts.clear());
             row
         });
         let remote = hello.filter(|it| it.keeps_ring()).map(|_| {
             let mut row = self.ring_row(&self.remote_parts(), false);
             // Its advice is to restore.
-            if row["earlier_ring"] == true
-                && self
-                    .sites
-                    .ring_restores
-                    .get(name)
-                    .is_some_and(|it| it.is_running())
-            {
-                row["problem"] = Value::Null;
+            if row.earlier_ring && known.is_some_and(|it| it.is_running()) {
+                row.problem = None;
             }
             row
         });
-        json!({"shares_ring": self.site.sharing.is_some(),
-            "left_out": self.sites.left_out(self.site), "encryption": self.encryption_row(),
-            "offers_ring": hello.is_some_and(|it| it.offers_ring()),
-            "ring_copy": kept, "ring_restore": restore, "remote_ring_copy": remote})
+        RingDetails {
+            encryption: self.encryption_row(),
+            left_out: texts(self.sites.left_out(self.site)),
+            offers_ring: hello.is_some_and(|it| it.offers_ring()),
+            remote_ring_copy: remote,
+            ring_copy: kept,
+            ring_restore: restore,
+            shares_ring: self.site.sharing.is_some(),
+        }
     }
 
     /// Returns the problems of the whole-ring copies in both directions, and of a restore.

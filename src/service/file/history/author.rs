@@ -1,6 +1,7 @@
 //! The authors in the parameters and results of the methods.
 
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::object::BucketName;
@@ -8,21 +9,34 @@ use roundel_proto::object::history::{Author, AuthorTag, History};
 
 use super::Histories;
 use crate::Failure;
-use crate::method::Args;
+
+/// The key, token or person that has written a file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AuthorView {
+    pub id: String,
+    pub kind: String,
+    pub name: Option<String>,
+    pub revocable: bool,
+    pub text: String,
+}
 
 impl Histories<'_> {
     /// Describes an author to the owner. Others learn nothing.
-    pub(super) fn describe_author(&self, author: &Author, caller: Caller) -> Option<Value> {
+    pub(super) fn describe_author(&self, author: &Author, caller: Caller) -> Option<AuthorView> {
         self.service.authorize(caller, Scope::Admin).ok()?;
         let kind = match author {
             Author::Key { .. } => "key",
             Author::Token { .. } => "token",
             _ => "other",
         };
-        Some(
-            json!({"id": author.id(), "name": author.name(), "kind": kind,
-            "text": author.to_string(), "revocable": self.service.is_revocable(author)}),
-        )
+        Some(AuthorView {
+            id: author.id(),
+            kind: kind.into(),
+            name: author.name().map(Into::into),
+            revocable: self.service.is_revocable(author),
+            text: author.to_string(),
+        })
     }
 
     pub(super) fn describe_authors(
@@ -30,7 +44,7 @@ impl Histories<'_> {
         history: &History,
         tags: &[AuthorTag],
         caller: Caller,
-    ) -> Value {
+    ) -> Vec<AuthorView> {
         let authors = tags.iter().filter_map(|it| history.authors().get(it));
         authors
             .filter_map(|it| self.describe_author(it, caller))
@@ -65,7 +79,7 @@ impl Histories<'_> {
 /// Reads the parameter `by`. An empty list stands for all authors.
 pub(super) fn chosen_authors(
     history: &History,
-    args: &Args<'_>,
+    by: Option<&str>,
 ) -> Result<Option<Vec<AuthorTag>>, Failure> {
     let find = |word: &str| {
         let mut all = history.authors().values();
@@ -78,7 +92,7 @@ pub(super) fn chosen_authors(
             ))),
         }
     };
-    match args.text_of("by")?.as_deref() {
+    match by {
         None => Ok(None),
         Some("all") => Ok(Some(Vec::new())),
         Some(words) => {

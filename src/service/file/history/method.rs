@@ -1,192 +1,381 @@
-//! Implements the methods of `method/history`, and the parameters with which other methods and
-//! `/files` name a version or a time.
+//! The methods that show and set the history of buckets.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
+use super::author::AuthorView;
+use super::{Moment, list_request};
 use roundel_base::access::Caller;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
-use roundel_base::object::history::{Counter, Settings, VersionId, Versioning};
+use roundel_base::object::history::{Counter, Settings, Versioning};
 use roundel_base::sync::lock;
-use roundel_base::version::Stamp;
-use roundel_proto::object::history::{History, HistoryError, Listed, Selector, View};
-use roundel_proto::object::{ListRequest, ObjectError};
-use roundel_proto::schedule::zone::moment;
+use roundel_proto::object::ObjectError;
+use roundel_proto::object::history::{History, HistoryError, Listed, View};
 
 use super::Histories;
-use crate::Failure;
-use crate::call::Denial;
 use crate::context::CallContext;
 use crate::file::Fallback;
-use crate::method::{Args, HistoryMethod};
-use crate::program::flag;
+use crate::method::{Outcome, Prefix};
+use crate::{Failure, methods, params};
 
 /// The longest time to keep old versions: ten years, in seconds.
 const KEEP_S_MAX: u64 = 3_650 * 86_400;
-/// The latest time that a timestamp can hold, in milliseconds since 1970.
-const TIME_MS_MAX: u64 = (1 << 48) - 1;
+
+methods! {
+    /// Reports how long each bucket keeps its trash, the room that it takes, and its warnings.
+    get_history: Write, Files, Reads, Plain;
+    /// Changes how long a bucket keeps removed and replaced files, or answers its warnings.
+    set_history: Admin, Files, ChangesUnlessDry, Plain;
+    /// Lists the versions of files from the newest, or the trash.
+    list_versions: Write, Files, Reads, Plain;
+}
+
+params! {
+    /// The buckets to report.
+    struct GetHistory {
+        /// a bucket's name; all by default
+        bucket: Option<BucketName>,
+        /// a time to interpret, as for as_of
+        time: Option<Moment>,
+    }
+}
+
+params! {
+    /// New settings, or the answer to a warning.
+    struct SetHistory {
+        /// a bucket's name
+        bucket: Option<BucketName>,
+        /// true, instead of bucket: all buckets created later
+        default: bool,
+        /// seconds for which old versions stay; 0 keeps no trash
+        keep_s: Option<u64> = 0..=KEEP_S_MAX,
+        /// false: no warning when much changes at once
+        warn: Option<bool>,
+        /// true to end the warnings
+        dismiss: bool,
+        /// true to count the old versions again
+        now: bool,
+        /// the time of the one warning to answer
+        as_of: Option<Moment>,
+        /// true to drop versions from before a warning
+        force: bool,
+        /// true: no more warnings like this one; false: all again
+        normal: Option<bool>,
+    }
+}
+
+params! {
+    /// A page of versions.
+    struct ListVersions {
+        /// a bucket's name
+        bucket: BucketName,
+        /// the name of one file, instead of prefix
+        key: Option<String>,
+        /// text that the keys begin with
+        prefix: Prefix,
+        /// text that ends the name of a folder, like "/"
+        delimiter: Option<String>,
+        /// true: only the last version of each removed file
+        removed: bool,
+        /// the next of the previous call
+        after: Option<String>,
+        /// 1 to 1000 versions and folders, 1000 by default
+        limit: Option<u64> = 1..=limit::PAGE_ITEMS_MAX as u64,
+    }
+}
+
+/// The result of `get_history`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct HistoryView {
+    pub buckets: Vec<BucketHistory>,
+    pub changes: Vec<HourOfChanges>,
+    pub default_keep_s: Option<u64>,
+    pub raised: bool,
+    pub time: Option<LocalTime>,
+}
+
+/// The settings, totals and warnings of a bucket's history.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BucketHistory {
+    pub bytes: u64,
+    pub chosen: bool,
+    pub counting: bool,
+    pub error: Option<String>,
+    pub keep_s: u64,
+    pub name: String,
+    pub needed_until_ms: Option<u64>,
+    pub normal: Vec<NormalChange>,
+    pub numbered: u64,
+    pub numbered_bytes: u64,
+    pub oldest_ms: u64,
+    pub protected: bool,
+    pub unwanted_after_ms: Option<u64>,
+    pub versioning: String,
+    pub versions: u64,
+    pub warn: bool,
+    pub warning: Option<Warning>,
+    pub warnings: Vec<Warning>,
+}
+
+/// A large change.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Warning {
+    pub by: Vec<AuthorView>,
+    pub bytes: u64,
+    pub end_ms: Option<u64>,
+    pub files: u64,
+    pub text: String,
+    pub time_ms: u64,
+}
+
+/// A change that the owner has called normal.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct NormalChange {
+    pub by: Vec<AuthorView>,
+    pub files_max: u64,
+}
+
+/// The changes of a bucket in one hour.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct HourOfChanges {
+    pub before_ms: Option<u64>,
+    pub by: Vec<AuthorView>,
+    pub hour_ms: u64,
+    pub removed: u64,
+    pub replaced: u64,
+    pub text: String,
+    pub written: u64,
+}
+
+/// A time, also as text in the ring's zone.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct LocalTime {
+    pub text: String,
+    pub time_ms: u64,
+}
+
+/// The result of `set_history`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct HistorySettings {
+    pub bucket: Option<String>,
+    pub keep_s: u64,
+    pub warn: bool,
+}
+
+/// The result of `list_versions`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Versions {
+    pub folders: Vec<String>,
+    pub next: Option<String>,
+    pub synced_ms: Option<u64>,
+    pub versions: Vec<FileVersion>,
+}
+
+/// A version of a file, or its removal.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FileVersion {
+    pub author: Option<AuthorView>,
+    pub current: bool,
+    pub etag: Option<String>,
+    pub key: String,
+    pub removed_ms: Option<u64>,
+    pub size: Option<u64>,
+    pub time_ms: Option<u64>,
+    pub version: String,
+    pub written_ms: u64,
+}
+
+async fn get_history(
+    histories: Histories<'_>,
+    params: GetHistory,
+    context: &CallContext,
+) -> Outcome<HistoryView> {
+    let (bucket, caller) = (params.bucket, context.caller);
+    let (objects, time_ms) = (
+        histories.service.objects(),
+        histories.time(params.time).await?,
+    );
+    let is_raised = histories.role().await?.has_history;
+    // A ring that has files in format 3 gives no bucket a trash.
+    let default_keep_s = match is_raised || !histories.state.is_active.load(Ordering::Relaxed) {
+        true => objects.default_history().await?.keep_s,
+        false => 0,
+    };
+    // Read first: a pass that has ended has stored its totals.
+    let requested = lock(&histories.state.requested).clone();
+    if is_raised {
+        histories.read().await?;
+    }
+    let mut known = lock(&histories.state.known).histories.clone();
+    known.retain(|name, _| {
+        bucket.as_ref().is_none_or(|it| it == name) && histories.check_reader(caller, name).is_ok()
+    });
+    let rows = known
+        .iter()
+        .map(|(name, it)| histories.describe(name, it, requested.contains_key(name), caller));
+    let buckets = rows.collect();
+    let named = bucket.and_then(|it| known.get(&it));
+    let changes = named.iter().flat_map(|history| {
+        history.changes().iter().map(|(hour_ms, it)| HourOfChanges {
+            before_ms: it.before_ms,
+            by: histories.describe_authors(history, &history.authors_in(*hour_ms), caller),
+            hour_ms: *hour_ms,
+            removed: it.removed.into(),
+            replaced: it.replaced.into(),
+            text: histories.local_time(it.before_ms.unwrap_or(*hour_ms)),
+            written: it.written.into(),
+        })
+    });
+    Ok(HistoryView {
+        buckets,
+        changes: changes.collect(),
+        default_keep_s: (default_keep_s > 0).then_some(default_keep_s),
+        raised: is_raised,
+        time: time_ms.map(|time_ms| LocalTime {
+            text: histories.local_time(time_ms),
+            time_ms,
+        }),
+    })
+}
+
+async fn set_history(
+    histories: Histories<'_>,
+    params: SetHistory,
+    context: &CallContext,
+) -> Outcome<HistorySettings> {
+    let (bucket, keep_s, warns) = (params.bucket, params.keep_s, params.warn);
+    if let Some(bucket) = &bucket {
+        histories.check_known(bucket).await?;
+    }
+    let objects = histories.service.objects();
+    let (dismisses, is_now) = (params.dismiss, params.now);
+    let old = match (&bucket, params.default) {
+        (None, true) if keep_s.is_some() && !dismisses && !is_now => {
+            Some(objects.default_history().await?)
+        }
+        (Some(bucket), false) => match objects.history(bucket).await {
+            Err(ObjectError::History(HistoryError::Off(_))) if keep_s.is_some() => {
+                objects.check_bucket(bucket).await?;
+                None
+            }
+            Ok(history) if keep_s.is_some_and(|it| it < history.keep_s()) && !dismisses => {
+                histories.check_drop(bucket, &history, None, params.force)?;
+                history.settings
+            }
+            history => history?.settings,
+        },
+        _ => {
+            return Err(Failure::params(
+                "give a 'bucket', or 'default' with 'keep_s'",
+            ));
+        }
+    };
+    let settings = Settings {
+        keep_s: keep_s.or(old.map(|it| it.keep_s)).unwrap_or(0),
+        warns: warns.or(old.map(|it| it.warns)).unwrap_or(true),
+        is_copy: old.is_some_and(|it| it.is_copy),
+        is_default: keep_s.is_none() && old.is_some_and(|it| it.is_default),
+    };
+    if context.dry.is_none() {
+        if keep_s.is_some() || warns.is_some() {
+            objects.set_history(bucket.as_ref(), settings).await?;
+        }
+        if let Some(bucket) = &bucket {
+            histories
+                .answer(bucket, params.normal, dismisses, params.as_of)
+                .await?;
+        }
+        bucket
+            .iter()
+            .filter(|_| is_now || keep_s.is_some())
+            .for_each(|it| histories.request_pass(it));
+        let _ = histories.read().await;
+    }
+    Ok(HistorySettings {
+        bucket: bucket.map(|it| it.to_string()),
+        keep_s: settings.keep_s,
+        warn: settings.warns,
+    })
+}
+
+async fn list_versions(
+    histories: Histories<'_>,
+    params: ListVersions,
+    context: &CallContext,
+) -> Outcome<Versions> {
+    let (bucket, caller) = (&params.bucket, context.caller);
+    histories.check_known(bucket).await?;
+    let mut request = list_request(params.prefix, params.delimiter, params.after, params.limit);
+    let synced_ms = Arc::<OnceLock<u64>>::default();
+    let objects = histories
+        .service
+        .objects_with(Fallback::Degraded(synced_ms.clone()));
+    if let Some(key) = params.key {
+        request.prefix = format!("{key}\0");
+        request.delimiter.clear();
+    }
+    let view = if params.removed {
+        View::Removed
+    } else {
+        View::All
+    };
+    objects.history(bucket).await?;
+    let page = objects.list_history(bucket, &request, view).await?;
+    let rows = page.entries.iter().map(|it: &Listed| {
+        let file = it.file.as_ref();
+        FileVersion {
+            author: (it.author.as_ref()).and_then(|it| histories.describe_author(it, caller)),
+            current: it.is_current,
+            etag: file.map(|it| it.etag.clone()),
+            key: it.key.clone(),
+            removed_ms: it.removed_ms.or(file.is_none().then(|| it.id.time_ms())),
+            size: file.map(|it| it.size),
+            time_ms: file.map(|it| it.time_ms),
+            version: it.id.to_string(),
+            written_ms: it.id.time_ms(),
+        }
+    });
+    Ok(Versions {
+        versions: rows.collect(),
+        folders: page.folders,
+        next: page.next,
+        synced_ms: synced_ms.get().copied(),
+    })
+}
 
 impl Histories<'_> {
-    pub(crate) async fn run_method(
-        &self,
-        op: HistoryMethod,
-        args: &Args<'_>,
-        context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let bucket = args.bucket("bucket")?;
-        if let Some(bucket) = &bucket {
-            self.service.check_bucket_reach(context.caller, bucket)?;
-            // A misspelt name must not look like a bucket whose files are lost.
-            let objects = self.service.objects();
-            if !matches!(op, HistoryMethod::Get)
-                && objects.nearest::<Counter>(bucket).await == Ok(None)
-                && objects.check_bucket(bucket).await == Err(ObjectError::NoSuchBucket)
-            {
-                return Err(ObjectError::NoSuchBucket.into());
-            }
-        }
-        let named = || args.bucket_required("bucket");
-        match op {
-            HistoryMethod::Get => self.get(bucket, args, context.caller).await,
-            HistoryMethod::Set => self.set(bucket, args, context).await,
-            HistoryMethod::ListVersions => {
-                self.list_versions(&named()?, args, context.caller).await
-            }
-            HistoryMethod::Undo => self.undo(&named()?, args, context).await,
-            HistoryMethod::Purge => self.purge(&named()?, args, context).await,
-        }
-    }
-
-    /// Checks that a caller may read a bucket's history, which is never public.
-    pub(crate) fn check_reader(&self, caller: Caller, bucket: &BucketName) -> Result<(), Denial> {
-        self.service.check_files(caller)?;
-        self.service.check_bucket_reach(caller, bucket)
-    }
-
-    /// Reads a time as people type it, or in milliseconds since 1970.
-    pub(crate) async fn parse_time(&self, text: &str) -> Result<u64, String> {
-        if let Ok(time_ms @ 1_000_000_000_000..=TIME_MS_MAX) = text.parse() {
-            return Ok(time_ms);
-        }
-        let parsed = moment::parse(text, &self.zone(), self.service.write_time_ms().await);
-        parsed.map_err(|error| format!("{:?}: {error}", format!("{text:.64}")))
-    }
-
-    /// Returns the time in a parameter, in milliseconds since 1970.
-    pub async fn time(&self, args: &Args<'_>, name: &str) -> Result<Option<u64>, Failure> {
-        match args.text_of(name) {
-            Ok(Some(text)) => self
-                .parse_time(&text)
-                .await
-                .map(Some)
-                .map_err(Failure::params),
-            _ => args.number(name, 0, TIME_MS_MAX),
-        }
-    }
-
-    /// Returns the state that `as_of` and `partial` name, after checking the caller and the time.
-    pub(crate) async fn as_of(
-        &self,
-        bucket: &BucketName,
-        args: &Args<'_>,
-        caller: Caller,
-    ) -> Result<Option<Stamp>, Failure> {
-        let Some(time_ms) = self.time(args, "as_of").await? else {
-            return Ok(None);
-        };
-        self.check_reader(caller, bucket)?;
-        let objects = self.service.objects_with(Fallback::for_read(true));
-        let time = objects.moment(bucket, time_ms, flag(args, "partial")?);
-        Ok(Some(time.await?))
-    }
-
-    /// Returns the version that `version` or `as_of` names, after checking the caller.
-    pub(crate) async fn selector(
-        &self,
-        bucket: &BucketName,
-        args: &Args<'_>,
-        caller: Caller,
-    ) -> Result<Option<Selector>, Failure> {
-        let as_of = self.as_of(bucket, args, caller).await?;
-        match args.text_of("version")? {
-            None => Ok(as_of.map(Selector::AsOf)),
-            Some(_) if as_of.is_some() => Err(Failure::params("give either 'version' or 'as_of'")),
-            Some(text) => {
-                self.check_reader(caller, bucket)?;
-                Ok(Some(parse_version(&text).map_err(Failure::params)?))
-            }
-        }
-    }
-
-    async fn get(
-        &self,
-        bucket: Option<BucketName>,
-        args: &Args<'_>,
-        caller: Caller,
-    ) -> Result<Value, Failure> {
-        let (objects, time_ms) = (self.service.objects(), self.time(args, "time").await?);
-        let is_raised = self.role().await?.has_history;
-        // A ring that has files in format 3 gives no bucket a trash.
-        let default_keep_s = match is_raised || !self.state.is_active.load(Ordering::Relaxed) {
-            true => objects.default_history().await?.keep_s,
-            false => 0,
-        };
-        // Read first: a pass that has ended has stored its totals.
-        let requested = lock(&self.state.requested).clone();
-        if is_raised {
-            self.read().await?;
-        }
-        let mut histories = lock(&self.state.known).histories.clone();
-        histories.retain(|name, _| {
-            bucket.as_ref().is_none_or(|it| it == name) && self.check_reader(caller, name).is_ok()
-        });
-        let rows = histories
-            .iter()
-            .map(|(name, it)| self.describe(name, it, requested.contains_key(name), caller));
-        let rows: Value = rows.collect();
-        let named = bucket.and_then(|it| histories.get(&it));
-        let changes = named
-            .iter()
-            .flat_map(|it| it.changes())
-            .map(|(hour_ms, it)| {
-                let by =
-                    named.map(|it| self.describe_authors(it, &it.authors_in(*hour_ms), caller));
-                json!({"hour_ms": hour_ms, "written": it.written, "replaced": it.replaced,
-                "removed": it.removed, "before_ms": it.before_ms, "by": by,
-                "text": self.local_time(it.before_ms.unwrap_or(*hour_ms))})
-            });
-        Ok(json!({
-            "raised": is_raised,
-            "default_keep_s": (default_keep_s > 0).then_some(default_keep_s),
-            "buckets": rows,
-            "changes": changes.collect::<Value>(),
-            "time": time_ms.map(|it| self.describe_time(it)),
-        }))
-    }
-
-    fn describe_time(&self, time_ms: u64) -> Value {
-        json!({"time_ms": time_ms, "text": self.local_time(time_ms)})
-    }
-
     fn describe(
         &self,
         bucket: &BucketName,
         history: &History,
         is_counting: bool,
         caller: Caller,
-    ) -> Value {
+    ) -> BucketHistory {
         let totals = history.totals.unwrap_or_default();
-        let warnings = Vec::from_iter(history.warnings().iter().map(|it| {
-            json!({"time_ms": it.time_ms, "text": self.local_time(it.time_ms), "files": it.files,
-                "bytes": it.bytes, "end_ms": it.end_ms,
-                "by": self.describe_authors(history, &history.authors_of(it.time_ms), caller)})
+        let warnings = Vec::from_iter(history.warnings().iter().map(|it| Warning {
+            by: self.describe_authors(history, &history.authors_of(it.time_ms), caller),
+            bytes: it.bytes,
+            end_ms: it.end_ms.into(),
+            files: it.files.into(),
+            text: self.local_time(it.time_ms),
+            time_ms: it.time_ms,
         }));
-        let normal = Value::from_iter(history.normal().iter().map(|it| {
-            let by = self.describe_authors(history, &[it.author], caller);
-            json!({"by": by, "files_max": it.files_max()})
+        let normal = Vec::from_iter(history.normal().iter().map(|it| NormalChange {
+            by: self.describe_authors(history, &[it.author], caller),
+            files_max: it.files_max().into(),
         }));
         let (numbered, numbered_bytes) = history.numbered();
         let versioning = match history.versioning.unwrap_or_default() {
@@ -194,88 +383,54 @@ impl Histories<'_> {
             Versioning::Enabled => "enabled",
             Versioning::Suspended => "suspended",
         };
-        json!({"name": bucket.as_str(), "keep_s": history.keep_s(),
-            "chosen": history.settings.is_some_and(|it| !it.is_default),
-            "warn": history.settings.is_some_and(|it| it.warns), "versioning": versioning,
-            "protected": history.totals.is_some(), "oldest_ms": history.oldest_ms(),
-            "versions": totals.versions, "bytes": totals.bytes, "warning": warnings.last(),
-            "warnings": warnings, "numbered": numbered, "numbered_bytes": numbered_bytes,
-            "needed_until_ms": history.needed_until_ms(), "normal": normal,
-            "unwanted_after_ms": history.unwanted_after_ms(),
-            "counting": is_counting, "error": lock(&self.state.errors).get(bucket)})
+        BucketHistory {
+            bytes: totals.bytes,
+            chosen: history.settings.is_some_and(|it| !it.is_default),
+            counting: is_counting,
+            error: lock(&self.state.errors).get(bucket).cloned(),
+            keep_s: history.keep_s(),
+            name: bucket.to_string(),
+            needed_until_ms: history.needed_until_ms(),
+            normal,
+            numbered,
+            numbered_bytes,
+            oldest_ms: history.oldest_ms(),
+            protected: history.totals.is_some(),
+            unwanted_after_ms: history.unwanted_after_ms(),
+            versioning: versioning.into(),
+            versions: totals.versions,
+            warn: history.settings.is_some_and(|it| it.warns),
+            warning: warnings.last().cloned(),
+            warnings,
+        }
     }
 
-    async fn set(
-        &self,
-        bucket: Option<BucketName>,
-        args: &Args<'_>,
-        context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let (objects, keep_s) = (
-            self.service.objects(),
-            args.number("keep_s", 0, KEEP_S_MAX)?,
-        );
-        let warns = args.switch("warn")?;
-        let (dismisses, is_now) = (flag(args, "dismiss")?, flag(args, "now")?);
-        let old = match (&bucket, flag(args, "default")?) {
-            (None, true) if keep_s.is_some() && !dismisses && !is_now => {
-                Some(objects.default_history().await?)
-            }
-            (Some(bucket), false) => match objects.history(bucket).await {
-                Err(ObjectError::History(HistoryError::Off(_))) if keep_s.is_some() => {
-                    objects.check_bucket(bucket).await?;
-                    None
-                }
-                Ok(history) if keep_s.is_some_and(|it| it < history.keep_s()) && !dismisses => {
-                    self.check_drop(bucket, &history, None, args)?;
-                    history.settings
-                }
-                history => history?.settings,
-            },
-            _ => {
-                return Err(Failure::params(
-                    "give a 'bucket', or 'default' with 'keep_s'",
-                ));
-            }
-        };
-        let settings = Settings {
-            keep_s: keep_s.or(old.map(|it| it.keep_s)).unwrap_or(0),
-            warns: warns.or(old.map(|it| it.warns)).unwrap_or(true),
-            is_copy: old.is_some_and(|it| it.is_copy),
-            is_default: keep_s.is_none() && old.is_some_and(|it| it.is_default),
-        };
-        if context.dry.is_none() {
-            if keep_s.is_some() || warns.is_some() {
-                objects.set_history(bucket.as_ref(), settings).await?;
-            }
-            if let Some(bucket) = &bucket {
-                self.answer(bucket, args).await?;
-            }
-            bucket
-                .iter()
-                .filter(|_| is_now || keep_s.is_some())
-                .for_each(|it| self.request_pass(it));
-            let _ = self.read().await;
+    /// Refuses a misspelt name, which must not look like a bucket whose files are lost.
+    pub(super) async fn check_known(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+        let objects = self.service.objects();
+        let is_unknown = objects.nearest::<Counter>(bucket).await == Ok(None)
+            && objects.check_bucket(bucket).await == Err(ObjectError::NoSuchBucket);
+        match is_unknown {
+            true => Err(ObjectError::NoSuchBucket),
+            false => Ok(()),
         }
-        Ok(
-            json!({"bucket": bucket.as_ref().map(BucketName::as_str), "keep_s": settings.keep_s,
-            "warn": settings.warns}),
-        )
     }
 
     /// Stores the owner's answer to the warnings, if the call has one.
-    async fn answer(&self, bucket: &BucketName, args: &Args<'_>) -> Result<(), Failure> {
-        match args.switch("normal")? {
-            Some(true) => {
-                return self
-                    .add_normal(bucket, self.time(args, "as_of").await?)
-                    .await;
-            }
+    async fn answer(
+        &self,
+        bucket: &BucketName,
+        normal: Option<bool>,
+        dismisses: bool,
+        as_of: Option<Moment>,
+    ) -> Outcome<()> {
+        match normal {
+            Some(true) => return self.add_normal(bucket, self.time(as_of).await?).await,
             Some(false) => self.service.objects().forget_normal(bucket).await?,
             None => {}
         }
-        match flag(args, "dismiss")? {
-            true => self.dismiss(bucket, self.time(args, "as_of").await?).await,
+        match dismisses {
+            true => self.dismiss(bucket, self.time(as_of).await?).await,
             false => Ok(()),
         }
     }
@@ -295,57 +450,4 @@ impl Histories<'_> {
         }
         Ok(objects.dismiss_one(bucket, time_ms).await?)
     }
-
-    async fn list_versions(
-        &self,
-        bucket: &BucketName,
-        args: &Args<'_>,
-        caller: Caller,
-    ) -> Result<Value, Failure> {
-        let (synced_ms, mut request) = (Arc::<OnceLock<u64>>::default(), list_request(args)?);
-        let objects = self
-            .service
-            .objects_with(Fallback::Degraded(synced_ms.clone()));
-        if let Some(key) = args.text_of("key")? {
-            request.prefix = format!("{key}\0");
-            request.delimiter.clear();
-        }
-        let view = if flag(args, "removed")? {
-            View::Removed
-        } else {
-            View::All
-        };
-        objects.history(bucket).await?;
-        let page = objects.list_history(bucket, &request, view).await?;
-        let rows = page.entries.iter().map(|it: &Listed| {
-            let file = it.file.as_ref();
-            json!({"key": it.key, "version": it.id.to_string(), "written_ms": it.id.time_ms(),
-                "current": it.is_current, "size": file.map(|it| it.size),
-                "etag": file.map(|it| &it.etag), "time_ms": file.map(|it| it.time_ms),
-                "author": it.author.as_ref().and_then(|it| self.describe_author(it, caller)),
-                "removed_ms": it.removed_ms.or(file.is_none().then(|| it.id.time_ms()))})
-        });
-        Ok(
-            json!({"versions": rows.collect::<Value>(), "folders": page.folders, "next": page.next,
-            "synced_ms": synced_ms.get()}),
-        )
-    }
-}
-
-/// Reads the id of a version.
-pub(crate) fn parse_version(text: &str) -> Result<Selector, &'static str> {
-    let reason = "a version is 32 hex digits; list the versions with `roundel ls --versions`";
-    VersionId::parse(text).map(Selector::Id).ok_or(reason)
-}
-
-/// Reads the parameters of a listing.
-pub(crate) fn list_request(args: &Args<'_>) -> Result<ListRequest, Failure> {
-    Ok(ListRequest {
-        prefix: args.prefix()?,
-        delimiter: args.text_of("delimiter")?.unwrap_or_default().into_owned(),
-        after: args.text_of("after")?.map(Into::into),
-        limit: args
-            .number("limit", 1, limit::PAGE_ITEMS_MAX)?
-            .unwrap_or(limit::PAGE_ITEMS_MAX),
-    })
 }

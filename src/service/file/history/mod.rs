@@ -10,12 +10,13 @@
 //! | `undo` | the methods that restore and drop old versions |
 //! | `upkeep` | counts running time, and runs the passes when they are due |
 
-mod author;
+pub mod author;
 mod default;
-mod method;
+pub mod method;
 mod problem;
 mod room;
-mod undo;
+mod time;
+pub mod undo;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,19 +24,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::method::Method;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
 use roundel_base::object::history::{Role, Warning};
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
-use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::{History, Moves};
-
-pub(crate) use method::{list_request, parse_version};
-pub use problem::exact_time;
-pub use upkeep::run;
+use roundel_proto::object::{ListRequest, ObjectError};
 
 use crate::Service;
+use crate::method::{Part, Prefix};
+
+pub use problem::exact_time;
+pub use time::Moment;
+pub(crate) use time::parse_version;
+pub use upkeep::run;
 
 /// The state of history on one board. It allocates nothing in a ring without files.
 #[derive(Default)]
@@ -120,5 +124,26 @@ impl<'a> Histories<'a> {
             .entry(bucket.clone())
             .or_default() += 1;
         self.state.wake.notify_one();
+    }
+}
+
+impl<'a> Part<'a> for Histories<'a> {
+    fn of(service: &'a Service, _: &'static Method) -> Self {
+        service.histories()
+    }
+}
+
+/// Returns the request for the parameters of a listing.
+pub(super) fn list_request(
+    prefix: Prefix,
+    delimiter: Option<String>,
+    after: Option<String>,
+    count: Option<u64>,
+) -> ListRequest {
+    ListRequest {
+        prefix: prefix.0,
+        delimiter: delimiter.unwrap_or_default(),
+        after,
+        limit: count.map_or(limit::PAGE_ITEMS_MAX, |it| it as usize),
     }
 }

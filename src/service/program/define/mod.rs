@@ -3,6 +3,8 @@
 //! A definition that cannot work is refused here, with a remedy. If it were stored, it would fail
 //! later, when nobody is watching.
 
+mod params;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,17 +17,18 @@ use roundel_base::endpoint::Name;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
 use roundel_base::program::{Kind, Namespace, Schedule, Slot, When};
-use roundel_wire::jsonrpc::{Code, Dest};
+use roundel_wire::jsonrpc::{Code, Dest, Json};
 
 use super::catalog::{Alias, Device, RingZone, Route, Rule, Script, ZONE};
 use super::schedule;
 use crate::Failure;
 use crate::journal::EVENTS;
-use crate::method::Args;
-pub use crate::method::flag;
+use crate::method::{Args, Params, Raw};
 
-/// The maximum length of a name, in characters.
-const NAME_CHARS_MAX: usize = 64;
+pub(crate) use self::params::{
+    DefinitionName, NewAlias, NewDevice, NewMethod, NewRoute, NewTimer, NewTrigger, TIMEOUT_MS_MAX,
+};
+
 /// The default time limit of a run, in milliseconds.
 pub(super) const TIMEOUT_MS_DEFAULT: usize = 1_000;
 
@@ -86,29 +89,19 @@ pub(super) fn function(name: &str) -> String {
     name.replace('-', "_")
 }
 
-/// Parses a definition.
+/// Parses an entry of a list of `set_program`, with the arguments of the method that sets one.
 ///
 /// # Errors
 /// A failure that names the mistake and the remedy.
 pub(super) fn read(kind: Kind, args: &Args<'_>) -> Result<Draft, Failure> {
     match kind {
-        Kind::Method => method(args),
-        Kind::Timer | Kind::Trigger => rule(kind, args),
-        Kind::Route => route(args),
-        Kind::Alias => alias(args),
-        Kind::Device => device(args),
-        Kind::Zone => ring_zone(args),
-        Kind::Token
-        | Kind::Hook
-        | Kind::Label
-        | Kind::S3Key
-        | Kind::PublicBucket
-        | Kind::Site
-        | Kind::SiteBoards
-        | Kind::Copy
-        | Kind::Council => Err(Failure::params(
-            "credentials, labels and buckets have their own methods; use those",
-        )),
+        Kind::Method => method(Params::read(args)?),
+        Kind::Timer => timer(Params::read(args)?),
+        Kind::Trigger => trigger(Params::read(args)?),
+        Kind::Route => route(Params::read(args)?),
+        Kind::Alias => alias(Params::read(args)?),
+        Kind::Device => device(Params::read(args)?),
+        _ => unreachable!("a program has no list of this kind"),
     }
 }
 
@@ -130,20 +123,8 @@ fn draft(
     })
 }
 
-pub(crate) fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
-    let name = args.text_of("name")?.unwrap_or_default();
-    let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    if name.is_empty() || name.len() > NAME_CHARS_MAX || !name.chars().all(fits) {
-        return Err(Failure::params(format!(
-            "parameter 'name' must be 1 to {NAME_CHARS_MAX} characters from a to z, digits, '-' \
-             and '_'; choose another one"
-        )));
-    }
-    Ok(name.as_ref().into())
-}
-
-fn scope(args: &Args<'_>, name: &str) -> Result<Option<Scope>, Failure> {
-    let Some(scope_name) = args.text_of(name)? else {
+fn scope(word: Option<String>, name: &str) -> Result<Option<Scope>, Failure> {
+    let Some(scope_name) = word else {
         return Ok(None);
     };
     let scope = Scope::from_word(&scope_name).filter(|scope| *scope < Scope::Admin);
@@ -159,15 +140,17 @@ fn scope(args: &Args<'_>, name: &str) -> Result<Option<Scope>, Failure> {
 ///
 /// # Errors
 /// -32021 for another language, -32602 if the code is not text, -32005 if it is too long.
-pub(super) fn code(args: &Args<'_>) -> Result<Arc<str>, Failure> {
-    let either = |a: &str, b: &str| Ok::<_, Failure>(args.text_of(a)?.or(args.text_of(b)?));
-    let language = either("lang", "language")?;
+pub(super) fn code(
+    text: String,
+    language: Option<String>,
+    encoding: Option<String>,
+) -> Result<Arc<str>, Failure> {
     if language.is_some_and(|it| !matches!(&*it.to_lowercase(), "js" | "javascript")) {
         let reason = "scripts must be JavaScript; leave 'lang' out, or set it to \"js\"";
         return Err(Failure::new(Code::ScriptLanguage, reason));
     }
-    let text = args.text_of("code")?.unwrap_or_default().into_owned();
-    let text = match either("enc", "encoding")?.as_deref() {
+
+    let text = match encoding.as_deref() {
         None | Some("none") => text,
         Some("base64") => {
             let bytes = base64::engine::general_purpose::STANDARD.decode(text.trim().as_bytes());
@@ -196,23 +179,19 @@ pub(super) fn code(args: &Args<'_>) -> Result<Arc<str>, Failure> {
     Ok(text.replace("\r\n", "\n").into())
 }
 
-/// Returns the time limit of a run, in milliseconds.
-pub(super) fn timeout(args: &Args<'_>) -> Result<u64, Failure> {
-    let max = limit::SCRIPT_TIME_MAX.as_millis() as usize;
-    Ok(args
-        .number("timeout", 1, max)?
-        .unwrap_or(TIMEOUT_MS_DEFAULT) as u64)
-}
-
-fn method(args: &Args<'_>) -> Result<Draft, Failure> {
-    let name = name(args)?;
-    let code = code(args)?;
+pub(super) fn method(params: NewMethod) -> Result<Draft, Failure> {
+    let name = params.name.0;
+    let code = code(
+        params.code,
+        params.lang.or(params.language),
+        params.enc.or(params.encoding),
+    )?;
     let script = Script {
-        timeout: timeout(args)?,
-        parallel: flag(args, "parallel")?,
-        scope: scope(args, "scope")?.unwrap_or(Scope::Write),
-        grant: scope(args, "grant")?,
-        paused: flag(args, "paused")?,
+        timeout: params.timeout.unwrap_or(TIMEOUT_MS_DEFAULT as u64),
+        parallel: params.parallel,
+        scope: scope(params.scope, "scope")?.unwrap_or(Scope::Write),
+        grant: scope(params.grant, "grant")?,
+        paused: params.paused,
         realm: None,
         code: code.clone(),
         name: name.clone(),
@@ -221,34 +200,45 @@ fn method(args: &Args<'_>) -> Result<Draft, Failure> {
     draft(Kind::Method, &name, &script, None, check)
 }
 
-fn raw(args: &Args<'_>, name: &str) -> Option<Box<RawValue>> {
-    let value = args.raw(name).filter(|value| !value.is_null());
-    value.map(|value| value.to_raw())
-}
-
-fn owned(args: &Args<'_>, name: &str) -> Result<Option<String>, Failure> {
-    Ok(args.text_of(name)?.map(|text| text.into_owned()))
-}
-
-fn rule(kind: Kind, args: &Args<'_>) -> Result<Draft, Failure> {
-    let name = name(args)?;
+pub(super) fn timer(params: NewTimer) -> Result<Draft, Failure> {
     let mut rule = Rule {
-        name: name.clone(),
-        method: owned(args, "method")?,
-        params: raw(args, "params"),
-        dest: owned(args, "dest")?,
-        retry: flag(args, "retry")?,
-        split: owned(args, "split")?,
-        paused: flag(args, "paused")?,
+        name: params.name.0,
+        method: params.method,
+        params: params.params.given().map(Json::to_raw),
+        dest: params.dest,
+        retry: params.retry,
+        split: params.split,
+        paused: params.paused,
+        again: params.r#loop,
+        at: params.at,
+        zone: params.zone,
         ..Rule::default()
     };
-    let when = match kind {
-        Kind::Timer => {
-            rule.again = flag(args, "loop")?;
-            schedule::timer(args, &mut rule)?
-        }
-        _ => trigger(args, &mut rule)?,
+    let when = schedule::timer(params.duration.given(), params.weekdays.given(), &mut rule)?;
+    scheduled(Kind::Timer, &rule, when)
+}
+
+pub(super) fn trigger(params: NewTrigger) -> Result<Draft, Failure> {
+    let mut rule = Rule {
+        name: params.name.0,
+        method: params.method,
+        params: params.params.given().map(Json::to_raw),
+        dest: params.dest,
+        retry: params.retry,
+        split: params.split,
+        paused: params.paused,
+        sweep: params.sweep,
+        prefix: params.prefix,
+        event: (params.event).map(|event| event.trim_start_matches('_').to_owned()),
+        each: params.each,
+        expired: params.expired,
+        ..Rule::default()
     };
+    let when = trigger_condition(params.bucket, &mut rule)?;
+    scheduled(Kind::Trigger, &rule, when)
+}
+
+fn scheduled(kind: Kind, rule: &Rule, when: When) -> Result<Draft, Failure> {
     let on = rule.on().ok_or_else(|| {
         Failure::params(
             "parameter 'dest' must be \"?\" (one board), \"*\" (each) or a board's id; list ids \
@@ -264,28 +254,17 @@ fn rule(kind: Kind, args: &Args<'_>) -> Result<Draft, Failure> {
         retry: rule.retry,
         split,
     };
-    draft(
-        kind,
-        &name,
-        &rule,
-        (!rule.paused).then_some(schedule),
-        Vec::new(),
-    )
+    let schedule = (!rule.paused).then_some(schedule);
+    draft(kind, &rule.name, rule, schedule, Vec::new())
 }
 
-fn ring_zone(args: &Args<'_>) -> Result<Draft, Failure> {
-    let zone = owned(args, "zone")?.unwrap_or_default();
+pub(super) fn ring_zone(zone: String) -> Result<Draft, Failure> {
     schedule::check_zone(&zone)?;
     draft(Kind::Zone, ZONE, &RingZone { zone }, None, Vec::new())
 }
 
-fn trigger(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
-    rule.sweep = flag(args, "sweep")?;
-    rule.prefix = owned(args, "prefix")?;
-    rule.event = owned(args, "event")?.map(|event| event.trim_start_matches('_').to_owned());
-    rule.each = flag(args, "each")?;
-    rule.expired = flag(args, "expired")?;
-    if let Some(bucket) = args.bucket("bucket")? {
+fn trigger_condition(bucket: Option<BucketName>, rule: &mut Rule) -> Result<When, Failure> {
+    if let Some(bucket) = bucket {
         return bucket_trigger(&bucket, rule);
     }
     let strong = roundel_base::strong::PREFIX;
@@ -382,15 +361,15 @@ pub(super) fn route_name(src: &str, dest: &str) -> String {
     format!("{}>{dest}", source(src))
 }
 
-fn route(args: &Args<'_>) -> Result<Draft, Failure> {
-    let (src, dest) = (owned(args, "src")?, owned(args, "dest")?);
-    let (src, dest) = (src.unwrap_or_default(), dest.unwrap_or_default());
+pub(super) fn route(params: NewRoute) -> Result<Draft, Failure> {
+    let (src, dest) = (params.src, params.dest);
+
     if src.is_empty() || src.len() + dest.len() > limit::KEY_BYTES_MAX {
         return Err(Failure::params(
             "parameter 'src' must name a method, a timer, a trigger or an event",
         ));
     }
-    let kind = owned(args, "type")?;
+    let kind = params.r#type;
     if kind
         .as_deref()
         .is_some_and(|kind| !matches!(kind, "pipe" | "event"))
@@ -399,15 +378,15 @@ fn route(args: &Args<'_>) -> Result<Draft, Failure> {
             "parameter 'type' must be \"pipe\" or \"event\"",
         ));
     }
-    let given = owned(args, "name")?.filter(|name| !name.is_empty());
+    let given = params.name.filter(|name| !name.is_empty());
     let name = match given {
         // A default name, as it was displayed.
         Some(name) if name.contains('>') => name,
-        Some(_) => name(args)?.to_string(),
+        Some(name) => DefinitionName::new(&name)?.0.to_string(),
         None => route_name(&src, &dest),
     };
-    let params = raw(args, "params").map(|params| {
-        serde_json::from_str::<BTreeMap<String, String>>(params.get()).map_err(|_| {
+    let mapping = params.params.given().map(|mapping| {
+        serde_json::from_str::<BTreeMap<String, String>>(mapping.text()).map_err(|_| {
             Failure::params(
                 "parameter 'params' of a route must be an object of strings, each a JavaScript \
                  expression using 'result' and 'params'",
@@ -419,10 +398,10 @@ fn route(args: &Args<'_>) -> Result<Draft, Failure> {
         src: source(&src).to_owned(),
         dest,
         kind,
-        cond: owned(args, "cond")?,
-        params: params.transpose()?,
+        cond: params.cond,
+        params: mapping.transpose()?,
         rank: 0,
-        paused: flag(args, "paused")?,
+        paused: params.paused,
     };
     let expressions = route.params.iter().flat_map(BTreeMap::values);
     let check = expressions.chain(&route.cond).cloned();
@@ -430,17 +409,17 @@ fn route(args: &Args<'_>) -> Result<Draft, Failure> {
     draft(Kind::Route, &name, &route, None, check)
 }
 
-fn alias(args: &Args<'_>) -> Result<Draft, Failure> {
-    let name = name(args)?;
-    let method = owned(args, "method")?.filter(|method| !method.is_empty());
+pub(super) fn alias(params: NewAlias) -> Result<Draft, Failure> {
+    let name = params.name.0;
+    let method = Some(params.method).filter(|method| !method.is_empty());
     let method = method.ok_or_else(|| Failure::params("parameter 'method' must name a method"))?;
     if method == *name {
         let reason = "an alias cannot refer to itself; name another method";
         return Err(Failure::params(reason));
     }
     let alias = Alias {
-        defaults: defaults(args)?,
-        paused: flag(args, "paused")?,
+        defaults: defaults(params.defaults),
+        paused: params.paused,
         method,
         name: name.clone(),
     };
@@ -448,19 +427,18 @@ fn alias(args: &Args<'_>) -> Result<Draft, Failure> {
 }
 
 /// Returns the defaults of an alias, given as JSON or as a string that contains JSON.
-fn defaults(args: &Args<'_>) -> Result<Option<Box<RawValue>>, Failure> {
-    let Some(value) = raw(args, "defaults") else {
-        return Ok(None);
-    };
-    let text: Option<String> = serde_json::from_str(value.get()).ok();
-    let inner = text.filter(|text| text.trim_start().starts_with(['{', '[']));
-    let inner = inner.and_then(|text| RawValue::from_string(text).ok());
-    Ok(Some(inner.unwrap_or(value)))
+fn defaults(argument: Raw) -> Option<Box<RawValue>> {
+    let value = argument.given()?;
+    let text = value
+        .as_string()
+        .filter(|text| text.trim_start().starts_with(['{', '[']));
+    let inner = text.and_then(|text| RawValue::from_string(text.into_owned()).ok());
+    Some(inner.unwrap_or_else(|| value.to_raw()))
 }
 
-fn device(args: &Args<'_>) -> Result<Draft, Failure> {
-    let name = name(args)?;
-    let (url, usn) = (owned(args, "url")?, owned(args, "usn")?);
+pub(super) fn device(params: NewDevice) -> Result<Draft, Failure> {
+    let name = params.name.0;
+    let (url, usn) = (params.url, params.usn);
     let is_web = |url: &String| url.starts_with("http://") || url.starts_with("https://");
     if url.as_ref().is_some_and(|url| !is_web(url)) {
         return Err(Failure::params(
@@ -480,8 +458,8 @@ fn device(args: &Args<'_>) -> Result<Draft, Failure> {
              'password'",
         ));
     }
-    let headers = raw(args, "headers").map(|headers| {
-        let headers: Option<BTreeMap<String, String>> = serde_json::from_str(headers.get()).ok();
+    let headers = params.headers.given().map(|headers| {
+        let headers: Option<BTreeMap<String, String>> = serde_json::from_str(headers.text()).ok();
         let is_plain = |text: &String| text.bytes().all(|b| (0x20..0x7f).contains(&b));
         let is_name = |text: &String| {
             let fits = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
@@ -503,10 +481,10 @@ fn device(args: &Args<'_>) -> Result<Draft, Failure> {
         usn,
         address: None,
         headers: headers.transpose()?.unwrap_or_default(),
-        paused: flag(args, "paused")?,
-        user: owned(args, "user")?,
-        password: owned(args, "password")?,
-        certificate: owned(args, "certificate")?,
+        paused: params.paused,
+        user: params.user,
+        password: params.password,
+        certificate: params.certificate,
         name: name.clone(),
     };
     draft(Kind::Device, &name, &device, None, Vec::new())

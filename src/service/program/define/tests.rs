@@ -5,7 +5,7 @@ use crate::method::Table;
 use roundel_wire::jsonrpc::Json;
 
 fn define(kind: Kind, params: &str) -> Result<Draft, Failure> {
-    let table = Table::standard();
+    let table = crate::method_table(&Default::default());
     let setter = match kind {
         Kind::Method => "set_method",
         Kind::Timer => "set_timer",
@@ -13,7 +13,10 @@ fn define(kind: Kind, params: &str) -> Result<Draft, Failure> {
         Kind::Route => "set_route",
         Kind::Alias => "set_alias",
         Kind::Device => "set_device",
-        _ => "set_program",
+        _ => {
+            let zone = serde_json::from_str::<serde_json::Value>(params).unwrap();
+            return ring_zone(zone["zone"].as_str().unwrap().to_owned());
+        }
     };
     let args = Args::of(table.find(setter).unwrap(), Json::parse(params).unwrap())?;
     read(kind, &args)

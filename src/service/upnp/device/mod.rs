@@ -310,12 +310,12 @@ mod tests {
 
     #[test]
     fn every_action_maps_to_a_method_and_its_parameters() {
-        let methods = Table::standard();
+        let methods = crate::method_table(&Default::default());
         for service in SERVICES {
             for action in service.actions {
                 let what = format!("{}:{}", service.name, action.name);
                 let method = methods.find(action.method).expect(&what);
-                let Takes::Params(params) = method.takes else {
+                let Takes::Params(params) = method.takes() else {
                     panic!("{what} takes named parameters");
                 };
                 for argument in action.takes {

@@ -2,7 +2,6 @@
 
 use roundel::base::id::Id;
 use roundel::service::Environment;
-use roundel::service::method::Table;
 use roundel::service::upnp::control;
 use roundel::service::upnp::device::{self, SERVICES};
 use roundel::wire::description::Description;
@@ -115,7 +114,7 @@ fn scpds_carry_the_config_id_they_are_given() {
 
 #[test]
 fn manual_has_the_tables_of_actions_and_errors() {
-    let actions = device::markdown(&Table::standard());
+    let actions = device::markdown(&roundel::node::method_table());
     assert!(
         MANUAL.contains(&actions),
         "put this into docs/starting/query-with-upnp.md:\n{actions}"
