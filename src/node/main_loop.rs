@@ -33,7 +33,7 @@ impl Node {
         self.elect();
         self.members
             .refresh(self.handle.clone(), self.service.clone());
-        tokio::spawn(async move { service.raise_event("pre_activate", None, 0).await });
+        tokio::spawn(async move { service.scripts().raise_event("pre_activate", None, 0).await });
         let data = self.config.data.clone();
         let mut erasure = Box::pin(await_erasure(self.service.clone(), data));
         loop {
@@ -48,7 +48,7 @@ impl Node {
                 }
                 report = self.reports.recv() => match report {
                     Some(Report::Event(Event::Departed)) if stopping => {
-                        self.service.after_leaving().await;
+                        self.service.scripts().after_leaving().await;
                         return Ok(());
                     }
                     Some(report) => {
@@ -81,7 +81,7 @@ impl Node {
                     let (service, handle) = (self.service.clone(), self.handle.clone());
                     let time_max = self.config.leave_timeout;
                     tokio::spawn(async move {
-                        service.before_leaving().await;
+                        service.scripts().before_leaving().await;
                         handle.stop(time_max);
                     });
                 }

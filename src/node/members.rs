@@ -15,7 +15,7 @@ use roundel_runtime::driver::Handle;
 use roundel_runtime::http::Gate;
 use roundel_runtime::mdns::Mdns;
 use roundel_service::Service;
-use roundel_service::method::awaits_admission;
+use roundel_service::method::state::awaits_admission;
 
 /// Changes within this time are coalesced into one refresh.
 const REFRESH_DELAY: Duration = Duration::from_millis(300);

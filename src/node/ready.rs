@@ -52,7 +52,12 @@ impl Node {
             tracing::debug!(%error, "cannot release the memory used during startup");
         }
         let service = self.service.clone();
-        tokio::spawn(async move { service.raise_event("post_activated", None, 0).await });
+        tokio::spawn(async move {
+            service
+                .scripts()
+                .raise_event("post_activated", None, 0)
+                .await
+        });
         let (name, id, cluster) = (&self.info.name, &self.info.id, &self.config.cluster);
         tracing::info!(%name, %id, endpoint = %self.info.endpoint, %cluster, "serving");
         match self.handle.keys().borrow().access {

@@ -42,9 +42,9 @@ impl Node {
             }
             Report::Due(firing) => {
                 let service = self.service.clone();
-                tokio::spawn(async move { service.run_due(firing).await });
+                tokio::spawn(async move { service.scripts().run_due(firing).await });
             }
-            Report::Incident(misfire) => self.service.log_misfire(&misfire),
+            Report::Incident(misfire) => self.service.scripts().log_misfire(&misfire),
             Report::Httpu { from, datagram } => self.handle_httpu(from, datagram),
         }
         None
@@ -55,7 +55,7 @@ impl Node {
         self.elect();
         let (name, board) = self.service.record_event(self.clock.now(), &event);
         let service = self.service.clone();
-        tokio::spawn(async move { service.raise_event(name, board, 0).await });
+        tokio::spawn(async move { service.scripts().raise_event(name, board, 0).await });
         if let Event::NodeUp(_) = event {
             self.service.failover_state().on_member_online();
         } else if let Event::NodeDown(_) = event {

@@ -80,12 +80,12 @@ impl Inbox {
             match query {
                 Query::Structure(me, boards) => {
                     let params = json!({"me": me, "boards": boards});
-                    let table = service.advise(STRUCTURE, &params).await;
+                    let table = service.scripts().advise(STRUCTURE, &params).await;
                     let table = table.and_then(|table| neighbours(&table, &boards));
                     lock(&self.1).table = table.map(|table| (boards, table));
                 }
                 Query::Suspect(board, params) => {
-                    let verdict = service.advise(SUSPECT, &params).await;
+                    let verdict = service.scripts().advise(SUSPECT, &params).await;
                     if let Some(Value::Bool(is_suspect)) = verdict {
                         lock(&self.1).verdicts.insert(board, is_suspect);
                     }

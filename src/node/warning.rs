@@ -39,7 +39,7 @@ pub(super) async fn raise_events(service: Service, me: Id) {
         match next {
             None => QUEUED.notified().await,
             Some(line) => {
-                if service.raise_log_event(&line, me).await {
+                if service.scripts().raise_log_event(&line, me).await {
                     tokio::time::sleep(PERIOD).await;
                 }
             }

@@ -110,11 +110,8 @@ use roundel_base::problem::StartupProblem;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::sync::lock;
-use roundel_proto::clock::lamport::Lamport;
-use roundel_proto::clock::vector::Vector;
 use roundel_proto::gena::{Granted, Refused, SubscribeRequest};
 use roundel_script::Engine;
-use roundel_wire::jsonrpc::{BOARDS_MAX, Stamps};
 use roundel_wire::ssdp::ConfigId;
 
 use http::caller::AccessPolicy;
@@ -267,15 +264,13 @@ struct Shared {
     env: Environment,
     table: Table,
     front_ends: front::FrontEnds,
-    clock: Mutex<Lamport>,
-    /// `None` if the vector clock is disabled.
-    vector: Option<Mutex<Vector>>,
+    rpc: rpc::RpcState,
     rng: Mutex<Rng>,
     feed: Feed,
     quota: Arc<quota::Quota>,
     watches: call::watches::Watches,
     admission: Mutex<Admission>,
-    retries: Mutex<rpc::retry::RetryCache>,
+
     scripts: program::ScriptState,
     certificate: Arc<certificate::Imported>,
     failover: Arc<failover::FailoverState>,
@@ -300,14 +295,12 @@ impl Service {
         table: Table,
         front_ends: front::FrontEnds,
     ) -> Self {
-        let vector = Vector::new(env.id, env.boot, BOARDS_MAX);
-        let vector = env.has_vector_clock.then(|| Mutex::new(vector));
         Service {
             board,
             shared: Arc::new(Shared {
                 rng: Mutex::new(seeded(env.seed, 0)),
                 admission: Mutex::new(http::caller::admission(&env)),
-                retries: Mutex::default(),
+                rpc: rpc::RpcState::new(&env),
                 scripts: program::ScriptState::default(),
                 certificate: Arc::new(certificate::Imported::new(env.program.clone())),
                 failover: Arc::new(failover::FailoverState::new(env.program.clone())),
@@ -324,8 +317,7 @@ impl Service {
                 env,
                 table,
                 front_ends,
-                clock: Mutex::default(),
-                vector,
+
                 feed: Feed::default(),
                 network_problem: Default::default(),
                 quota: Arc::default(),
@@ -353,6 +345,10 @@ impl Service {
     /// Returns the state of the failover, for the TLS server and the node.
     pub fn failover_state(&self) -> &Arc<failover::FailoverState> {
         &self.shared.failover
+    }
+
+    pub fn now(&self) -> roundel_base::time::Now {
+        (self.env().entrance.now)()
     }
 
     /// Returns the method table.
@@ -384,21 +380,6 @@ impl Service {
     /// Returns the board, on which calls run without any check of rights.
     pub fn board(&self) -> &BoardHandle {
         &self.board
-    }
-
-    /// Locks the Lamport clock. Poisoning is ignored, since a panic elsewhere leaves it valid.
-    fn clock(&self) -> MutexGuard<'_, Lamport> {
-        lock(&self.shared.clock)
-    }
-
-    fn vector(&self) -> Option<MutexGuard<'_, Vector>> {
-        let vector = self.shared.vector.as_ref()?;
-        Some(lock(vector))
-    }
-
-    /// Advances the vector clock for a local event and returns its value, if it is enabled.
-    fn tick_vector(&self) -> Option<Stamps> {
-        self.vector().map(|mut vector| vector.tick().clone())
     }
 
     fn health(&self) -> health::Health<'_> {

@@ -258,6 +258,7 @@ impl CouncilDriver<'_> {
             for warning in warnings {
                 if raised.insert(warning.identity()) {
                     self.service
+                        .scripts()
                         .raise_text_event("council", &warning.sentence())
                         .await;
                 }

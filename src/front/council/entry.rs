@@ -46,7 +46,6 @@ methods! {
 }
 
 params! {
-    /// A put.
     struct PutEntry {
         /// text
         key: Key,
@@ -57,30 +56,21 @@ params! {
         /// the expected current version, or null if the key must not exist
         expect: Raw as "integer null" = 1..=HEIGHT_MAX,
     }
-}
 
-params! {
-    /// A removal.
     struct RemoveEntry {
         /// text
         key: Key,
         /// the expected current version, or null if the key must not exist
         expect: Raw as "integer null" = 1..=HEIGHT_MAX,
     }
-}
 
-params! {
-    /// A read.
     struct GetEntry {
         /// text
         key: Key,
         /// "all" for the latest state; requires the scope write
         consistency: Option<String>,
     }
-}
 
-params! {
-    /// One page of keys.
     struct ListEntries {
         /// text
         prefix: Prefix,
@@ -91,10 +81,7 @@ params! {
         /// "all" for the latest state; requires the scope write
         consistency: Option<String>,
     }
-}
 
-params! {
-    /// A watch.
     struct WatchEntries {
         /// text
         prefix: Prefix,
@@ -105,10 +92,7 @@ params! {
         /// `next` from the previous response
         after: Option<Key>,
     }
-}
 
-params! {
-    /// A key.
     struct OfEntry {
         /// text
         key: Key,

@@ -38,33 +38,23 @@ methods! {
 }
 
 params! {
-    /// A new council.
     struct Found {
         /// this site's name in the council
         r#as: Option<SiteName>,
     }
-}
 
-params! {
-    /// The council to join.
     struct Join {
         /// a paired site that is a member
         site: SiteName,
         /// the council's id
         id: String,
     }
-}
 
-params! {
-    /// The way to leave.
     struct Leave {
         /// true to leave without a decision
         force: bool,
     }
-}
 
-params! {
-    /// A motion, or an agreement.
     struct Move {
         /// a paired site that has asked to join
         admit: Option<SiteName>,

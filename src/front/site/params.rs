@@ -12,15 +12,11 @@ const BYTES_MAX: u64 = (1 << 53) - 1;
 const KEEP_DAYS_MAX: u32 = 3_650;
 
 params! {
-    /// The view of the sites.
     pub(crate) struct GetSites {
         /// reserved for requests between boards
         local: bool,
     }
-}
 
-params! {
-    /// An invitation to make.
     pub(crate) struct InviteSite {
         /// a site's name
         name: SiteName,
@@ -35,20 +31,14 @@ params! {
         /// true: the other ring is on this LAN now, and moves later
         nearby: bool,
     }
-}
 
-params! {
-    /// An invitation to use.
     pub(crate) struct AddSite {
         /// text
         invitation: String,
         /// a name for the site; needed to replace one
         name: Option<SiteName>,
     }
-}
 
-params! {
-    /// The settings of a site to change.
     pub(crate) struct SetSite {
         /// a site's name
         name: SiteName,
@@ -75,18 +65,12 @@ params! {
         /// true: the owner has the key of the copy on paper
         has_sheet: bool,
     }
-}
 
-params! {
-    /// A site.
     pub(crate) struct OfName {
         /// a site's name
         name: SiteName,
     }
-}
 
-params! {
-    /// A copy to keep or change.
     pub(crate) struct SetCopy {
         /// a site's name
         site: SiteName,
@@ -109,10 +93,7 @@ params! {
         /// true: accept the held change and all like it; false: hold them again
         normal: Option<bool>,
     }
-}
 
-params! {
-    /// A restore to begin or end.
     pub(crate) struct RestoreCopy {
         /// a site's name
         site: SiteName,
@@ -133,18 +114,12 @@ params! {
         /// for * during a hold: true for the state before the change, false for the latest
         before_change: Option<bool>,
     }
-}
 
-params! {
-    /// The site that keeps a copy.
     pub(crate) struct OfSite {
         /// a site's name
         site: SiteName,
     }
-}
 
-params! {
-    /// The secret that opens a copy.
     pub(crate) struct UnlockCopy {
         /// a site's name
         site: SiteName,

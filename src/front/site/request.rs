@@ -36,7 +36,7 @@ impl Sites<'_> {
             return Err(Failure::new(Code::Unauthorized, reason));
         }
         self.service.authorize(context.caller, Scope::Write)?;
-        self.service.refuse_secret(&request.method)?;
+        self.service.rpc().refuse_secret(&request.method)?;
         if request.is_for_several() || context.dry.is_some() {
             let reason = "a call at a site takes neither a quorum nor a dry run; leave it out";
             return Err(Failure::params(reason));
@@ -208,7 +208,7 @@ impl Sites<'_> {
             Ok(_) => return Err(Failure::new(Code::InvalidRequest, "send one valid request")),
             Err(fault) => return Err(Failure::new(fault.code(), reason(&fault))),
         };
-        self.service.refuse_secret(&request.method)?;
+        self.service.rpc().refuse_secret(&request.method)?;
         let request = RpcRequest {
             method: request.method,
             params: request.params,
@@ -226,6 +226,7 @@ impl Sites<'_> {
         let context = CallContext::of_client(Caller::Site(scope.min(allowed)), link.address);
         let run = self
             .service
+            .rpc()
             .run_charged((source, text.len()), &request, &context);
         let reason = "the call took longer than 10 s, and may have run; use a shorter wait";
         let timeout = || Err(Failure::new(Code::Unavailable, reason));

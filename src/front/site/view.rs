@@ -179,6 +179,7 @@ impl Sites<'_> {
             for problem in &problems {
                 if is_first && !known.contains(&problem.key) {
                     self.service
+                        .scripts()
                         .raise_text_event("site", &problem.wording.text())
                         .await;
                 }

@@ -163,7 +163,7 @@ pub fn read_question(
 ) -> Option<(DatagramRequest, Duration)> {
     let mut message = httpu::Request::parse(datagram).ok()?;
     let is_near = from.ip().is_loopback() || (service.env().entrance.on_link)(from.ip());
-    if !is_near || message.method != "POST" || !service.is_question(&message.body) {
+    if !is_near || message.method != "POST" || !service.rpc().is_question(&message.body) {
         return None;
     }
     let mut mx = None;

@@ -26,7 +26,6 @@ methods! {
 }
 
 params! {
-    /// A backup.
     struct OfBackup {
         /// the backup's bucket
         bucket: BucketName,

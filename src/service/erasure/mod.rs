@@ -323,7 +323,6 @@ methods! {
 }
 
 params! {
-    /// A request to erase this board.
     struct Erase {
         /// this board's id, as a confirmation
         node: Id,

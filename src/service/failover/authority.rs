@@ -133,7 +133,6 @@ methods! {
 }
 
 params! {
-    /// The host that a client will verify.
     struct ForHost {
         /// the address or name at which a client will reach this board
         host: Option<String>,

@@ -32,7 +32,6 @@ methods! {
 }
 
 params! {
-    /// The settings to change.
     struct Change {
         /// false keeps one board of two from listing files alone
         on: Option<bool>,
@@ -197,7 +196,7 @@ impl Failover<'_> {
             address: host.map(|it| format!("{it}:{port}")),
             fingerprint: certified.and_then(|it| Some(Id::of(it.cert.first()?).to_string())),
             incomplete: incomplete.map(|it| Incomplete {
-                count: it.count as u64,
+                count: it.count,
                 files: if names_files {
                     texts(it.names)
                 } else {

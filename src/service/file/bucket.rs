@@ -32,7 +32,6 @@ methods! {
 }
 
 params! {
-    /// The files to add up.
     struct SumObjects {
         /// a bucket's name
         bucket: BucketName,
@@ -41,20 +40,14 @@ params! {
         /// the next of the previous call
         after: Option<String>,
     }
-}
 
-params! {
-    /// A bucket, and who may read it.
     struct SetBucket {
         /// a bucket's name
         bucket: BucketName,
         /// true: anybody may read and list it; needs admin
         public: Option<bool>,
     }
-}
 
-params! {
-    /// A bucket.
     struct OfBucket {
         /// a bucket's name
         bucket: BucketName,

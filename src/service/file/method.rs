@@ -47,7 +47,6 @@ methods! {
 }
 
 params! {
-    /// A page of files, or the list of buckets.
     struct ListObjects {
         /// a bucket's name; leave it out to list the buckets
         bucket: Option<BucketName>,
@@ -66,10 +65,7 @@ params! {
         /// true: accept a time whose files have partly expired
         partial: bool,
     }
-}
 
-params! {
-    /// A file to read.
     struct GetObject {
         /// a bucket's name
         bucket: BucketName,
@@ -84,10 +80,7 @@ params! {
         /// an id from list_versions, instead of as_of
         version: Option<String>,
     }
-}
 
-params! {
-    /// A file to write.
     struct PutObject {
         /// a bucket's name
         bucket: BucketName,
@@ -98,10 +91,7 @@ params! {
         /// the content as text, instead of value_base64
         text: Option<String>,
     }
-}
 
-params! {
-    /// A file to copy.
     struct CopyObject {
         /// a bucket's name
         bucket: BucketName,
@@ -116,20 +106,14 @@ params! {
         /// an id from list_versions, instead of as_of
         version: Option<String>,
     }
-}
 
-params! {
-    /// A file.
     struct OfFile {
         /// a bucket's name
         bucket: BucketName,
         /// the file's name in the bucket
         key: String,
     }
-}
 
-params! {
-    /// A file to share.
     struct ShareObject {
         /// a bucket's name
         bucket: BucketName,

@@ -227,7 +227,6 @@ methods! {
 }
 
 params! {
-    /// The paths to find.
     struct ResolvePaths {
         /// a bucket's name
         bucket: BucketName,

@@ -217,7 +217,7 @@ impl Portable<'_> {
             Ok(roundel_wire::jsonrpc::Message::Single(Ok(request))) => request,
             _ => return Ok(Err("they are too large or too deeply nested".to_owned())),
         };
-        match self.0.dispatch_boxed(request, context.clone()).await {
+        match self.0.rpc().dispatch_boxed(request, context.clone()).await {
             Err(failure) if failure.code == Code::Unavailable.number() => Err(failure),
             outcome => Ok(outcome.map(drop).map_err(|it| it.reason().to_string())),
         }

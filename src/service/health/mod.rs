@@ -192,9 +192,10 @@ impl<'a> Health<'a> {
         self.note_members(&report.overview);
         (report.overview.health.problems).extend(
             service
+                .scripts()
                 .names_unknown()
                 .into_iter()
-                .chain(service.names_taken()),
+                .chain(service.scripts().names_taken()),
         );
         service.failover().add_problems(&mut report);
         admission::add_own(&mut report);

@@ -73,7 +73,7 @@ impl Service {
             let challenge = self.challenge_data(request);
             return self.chord_answer(&message, &Ok(challenge));
         }
-        if let Err(refused) = self.refuse_secret(&message.method) {
+        if let Err(refused) = self.rpc().refuse_secret(&message.method) {
             return self.chord_answer(&message, &Err(refused));
         }
         let to = match self.reply_address(&message, request, caller).await {
@@ -85,6 +85,7 @@ impl Service {
             false => Params::Named(message.params.clone()),
         };
         let outcome = self
+            .rpc()
             .run_here(
                 &RpcRequest {
                     method: message.method.clone(),

@@ -161,7 +161,7 @@ impl Service {
     /// Returns the response without its vector timestamp, which may be what makes it too long.
     /// Returns `None` if it has none.
     pub fn without_vts(&self, answer: &Answer) -> Option<Answer> {
-        self.shared.vector.as_ref()?;
+        self.env().has_vector_clock.then_some(())?;
         let notation = match answer.content_type {
             BSON => Notation::Bson,
             _ => Notation::Json,
@@ -185,7 +185,7 @@ impl Service {
             .filter(|id| id.text().len() <= ECHOED_ID_BYTES_MAX);
         Response {
             id: id.unwrap_or(Json::NULL),
-            ts: Some(self.clock().now()),
+            ts: Some(self.rpc().clock().now()),
             vts: None,
             outcome: Err(failure.error_object()),
         }

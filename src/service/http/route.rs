@@ -82,7 +82,8 @@ impl Service {
             _ => Code::InvalidRequest,
         };
         let failure = Failure::new(code, &refusal.reason);
-        let text = RpcResponse::from_failure(&failure, self.clock().now(), Dialect::Extended).text;
+        let text =
+            RpcResponse::from_failure(&failure, self.rpc().clock().now(), Dialect::Extended).text;
         let answer = Answer::json(refusal.status, text.unwrap_or_default());
         match refusal.status {
             401 => answer.with(CHALLENGE_FIELD.0, CHALLENGE_FIELD.1),
@@ -222,7 +223,9 @@ impl Service {
                     self.retain_bytes(converted.len());
                 }
                 let confidential = is_confidential(request);
-                let response = self.handle_rpc(&body, principal, confidential, Dialect::Extended);
+                let response =
+                    self.rpc()
+                        .handle_rpc(&body, principal, confidential, Dialect::Extended);
                 Ok(http_answer(response.await))
             }
             _ => Ok(self.not_allowed("GET, HEAD, POST, PUT")),
@@ -244,7 +247,9 @@ impl Service {
             check_json(fields)?;
         }
         let confidential = is_confidential(request);
-        let response = self.handle_rpc(&request.body, principal, confidential, Dialect::Strict);
+        let response =
+            self.rpc()
+                .handle_rpc(&request.body, principal, confidential, Dialect::Strict);
         Ok(http_answer(response.await))
     }
 
@@ -317,7 +322,7 @@ impl Service {
             Err(error) => return self.fail(Failure::new(error.code(), error.to_string())),
         };
         if let Ok(Message::Single(Ok(request))) = Message::parse(query.request.as_bytes())
-            && let Some(callee) = self.resolve(&request.method)
+            && let Some(callee) = self.scripts().resolve(&request.method)
             && !callee.allows_get()
         {
             return self.not_allowed("POST, PUT");
@@ -329,7 +334,8 @@ impl Service {
         };
         let body = query.request.as_bytes();
         http_answer(
-            self.handle_rpc(body, &principal, false, Dialect::Extended)
+            self.rpc()
+                .handle_rpc(body, &principal, false, Dialect::Extended)
                 .await,
         )
     }
@@ -342,7 +348,7 @@ impl Service {
     pub fn fail(&self, failure: Failure) -> Answer {
         http_answer(RpcResponse::from_failure(
             &failure,
-            self.clock().now(),
+            self.rpc().clock().now(),
             Dialect::Extended,
         ))
     }

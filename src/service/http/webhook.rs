@@ -48,14 +48,14 @@ impl Service {
             return Ok(self.not_allowed("GET, POST"));
         }
         let (secret, name) = rest.split_once('/').unwrap_or((rest, ""));
-        let Some(hook) = self.find_hook(secret) else {
+        let Some(hook) = self.scripts().find_hook(secret) else {
             if let Some(reason) = self.failover_state().why_credentials_are_unknown() {
                 return refuse(503, reason);
             }
             let reason = "there is no such webhook; check the URL, or create a new one";
             return Ok(self.fail(Failure::new(Code::NotFound, reason)));
         };
-        if !self.admit_hook_request(&hook) {
+        if !self.scripts().admit_hook_request(&hook) {
             let reason = "this webhook is called too often; wait a second";
             return Ok(self.refuse_with(429, reason).with("Retry-After", "1"));
         }
@@ -120,7 +120,7 @@ impl Service {
                 "a script takes no bytes; send JSON or text",
             ));
         };
-        if !self.is_script(method) {
+        if !self.scripts().is_script(method) {
             let reason = "the script of this webhook is paused or removed; resume or define it";
             return Err(Failure::new(Code::Unavailable, reason));
         }
@@ -130,7 +130,7 @@ impl Service {
             params_text: Some(params),
             ..RpcRequest::default()
         };
-        let outcome = self.run_here(&request, context).await;
+        let outcome = self.rpc().run_here(&request, context).await;
         outcome.map(drop).map_err(|failure| Failure {
             data: Failure::params("the script did not succeed; see `roundel script log`").data,
             ..failure

@@ -60,7 +60,8 @@ impl Service {
             RPC => {
                 let confidential = is_confidential(request);
                 http_answer(
-                    self.handle_rpc(&request.body, principal, confidential, Dialect::Extended)
+                    self.rpc()
+                        .handle_rpc(&request.body, principal, confidential, Dialect::Extended)
                         .await,
                 )
             }

@@ -80,8 +80,8 @@ mod tests {
                 kernel_version,
                 has_update_key: true,
             }
-            .to_json(now);
-            let age = shown["age"].as_str().unwrap();
+            .state(now);
+            let age = shown.age;
             assert!(
                 age.contains("3 days old") && age.contains("new card") == is_old,
                 "{age}"

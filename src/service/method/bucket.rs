@@ -37,7 +37,6 @@ methods! {
 }
 
 params! {
-    /// A put.
     struct Put {
         /// text of 1 to 1,024 bytes
         key: Key,
@@ -60,20 +59,14 @@ params! {
         /// "pncounter", "orset" or "lwwmap": store a merged value
         r#type: Option<String>,
     }
-}
 
-params! {
-    /// A read of one key.
     struct Get {
         /// text of 1 to 1,024 bytes
         key: Key,
         /// "one", "quorum" or "all"
         consistency: Option<String>,
     }
-}
 
-params! {
-    /// A removal.
     struct Remove {
         /// text of 1 to 1,024 bytes
         key: Key,
@@ -84,10 +77,7 @@ params! {
         /// strong keys only: succeed only while this lease is valid
         held: Option<Revision>,
     }
-}
 
-params! {
-    /// One page of keys.
     struct Listing {
         /// text
         prefix: Prefix,

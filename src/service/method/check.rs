@@ -32,15 +32,11 @@ methods! {
 }
 
 params! {
-    /// The source of the state.
     struct Probe {
         /// true probes nothing, and so wakes no sleeping disk
         cached: bool,
     }
-}
 
-params! {
-    /// An action on the stored data.
     struct Check {
         /// "list" (the default), "scrub", "accept", "aside", "restore", "resume", "carry_on",
         /// "file_replicas" or "dismiss"

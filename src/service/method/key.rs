@@ -49,31 +49,21 @@ methods! {
 }
 
 params! {
-    /// A join code.
     struct Code {
         /// eight digits
         code: JoinCode,
     }
-}
 
-params! {
-    /// The fingerprint that the owner has seen.
     struct Confirm {
         /// the six digits that you compared; the call fails if they have changed
         fingerprint: Option<String>,
     }
-}
 
-params! {
-    /// The urgency of a rotation.
     struct Rotate {
         /// true ends the earlier keys and their tokens at once
         now: bool,
     }
-}
 
-params! {
-    /// A setting that is on or off.
     pub(crate) struct Switch {
         /// true or false
         on: Required<bool>,

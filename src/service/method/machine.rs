@@ -38,27 +38,20 @@ methods! {
 }
 
 params! {
-    /// A first update key.
     struct UpdateKey {
         /// the text of update.pub
         key: String,
         /// the code in owner-code.txt on the SD card
         code: String,
     }
-}
 
-params! {
-    /// A disk to erase.
     struct OfDisk {
         /// a disk's id from get_machine
         disk: String,
         /// the same disk's name, as a confirmation
         name: String,
     }
-}
 
-params! {
-    /// An old store.
     struct OfStore {
         /// an old store's id from get_machine
         store: String,

@@ -37,7 +37,6 @@ methods! {
 }
 
 params! {
-    /// A change of a counter.
     struct Count {
         /// text of 1 to 1,024 bytes
         key: Key,
@@ -46,10 +45,7 @@ params! {
         /// "one", "quorum" or "all"
         consistency: Option<String>,
     }
-}
 
-params! {
-    /// A change of a set.
     struct Elements {
         /// text of 1 to 1,024 bytes
         key: Key,
@@ -58,10 +54,7 @@ params! {
         /// "one", "quorum" or "all"
         consistency: Option<String>,
     }
-}
 
-params! {
-    /// New fields of a map.
     struct Fields {
         /// text of 1 to 1,024 bytes
         key: Key,
@@ -70,10 +63,7 @@ params! {
         /// "one", "quorum" or "all"
         consistency: Option<String>,
     }
-}
 
-params! {
-    /// Fields to remove from a map.
     struct FieldNames {
         /// text of 1 to 1,024 bytes
         key: Key,

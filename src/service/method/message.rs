@@ -25,15 +25,11 @@ methods! {
 }
 
 params! {
-    /// A new message.
     struct Text {
         /// at most 500 bytes
         text: String,
     }
-}
 
-params! {
-    /// A part of the log.
     struct Selection {
         /// a message's sequence number
         after: Option<u64>,
@@ -42,10 +38,7 @@ params! {
         /// only "message", "audit" or "refusal"
         kind: Option<String>,
     }
-}
 
-params! {
-    /// A message of another board.
     struct Passed {
         /// the id of the board where the message originated
         origin: Id,

@@ -18,18 +18,18 @@ const NOT_SUPPORTED: [&str; 1] = ["expect"];
 /// so that binding still refuses a longer list. Scripts and other boards receive the whole text.
 pub(crate) const PARSED_PARAMS_MAX: usize = 64;
 
-/// Defines a struct of [`Params`]. Each field is an [`Argument`](crate::method::Argument), and its
+/// Defines structs of [`Params`]. Each field is an [`Argument`](crate::method::Argument), and its
 /// comment describes it to users. `= RANGE` limits a number, and `as "TYPES"` replaces the JSON
 /// types that `rpc.discover` reports.
 #[macro_export]
 macro_rules! params {
-    (
+    ($(
         $(#[$attribute:meta])*
         $visibility:vis struct $name:ident {$(
             $(#[doc = $doc:literal])+
             $field:ident: $type:ty $(as $types:literal)? $(= $range:expr)?,
         )+}
-    ) => {
+    )+) => {$(
         $(#[$attribute])*
         $visibility struct $name {
             $($visibility $field: $type,)+
@@ -54,7 +54,7 @@ macro_rules! params {
                 },)+})
             }
         }
-    };
+    )+};
 }
 
 /// The parsed arguments of a method.

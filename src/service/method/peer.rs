@@ -24,7 +24,6 @@ methods! {
 }
 
 params! {
-    /// A message to one peer.
     struct Whisper {
         /// a ZRE peer's id, id prefix or name
         peer: String,
@@ -33,10 +32,7 @@ params! {
         /// bytes in base64, instead of text
         base64: Option<Bytes>,
     }
-}
 
-params! {
-    /// A message to a group.
     struct Shout {
         /// the name of a group
         group: String,

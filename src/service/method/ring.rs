@@ -43,41 +43,28 @@ methods! {
 }
 
 params! {
-    /// The board to join.
     struct Join {
         /// a member's ip:port
         sponsoring_node: SocketAddr,
     }
-}
 
-params! {
-    /// The way to leave.
     struct Leave {
         /// "orderly" or "immediate"
         mode: Option<String>,
     }
-}
 
-params! {
-    /// A possible predecessor.
     struct Notify {
         /// a board's ip:port
         node: SocketAddr,
     }
-}
 
-params! {
-    /// A position on the ring.
     struct Position {
         /// a key whose primary to find
         key: Option<Key>,
         /// a position on the ring, 64 hex digits, instead of key
         id: Option<Id>,
     }
-}
 
-params! {
-    /// A board.
     pub(super) struct OfNode {
         /// a board's id, 64 hex digits
         node: Id,

@@ -40,7 +40,6 @@ methods! {
 }
 
 params! {
-    /// The events to skip.
     struct After {
         /// an event's sequence number
         after: Option<u64>,

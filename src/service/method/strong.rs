@@ -33,7 +33,6 @@ methods! {
 }
 
 params! {
-    /// A request for a lock.
     pub(crate) struct Lock {
         /// text
         name: String,
@@ -44,18 +43,12 @@ params! {
         /// any JSON that identifies the lock's holder
         value: StoredValue,
     }
-}
 
-params! {
-    /// A lease.
     struct OfLease {
         /// a lease, as returned by take_lock
         lease: Revision,
     }
-}
 
-params! {
-    /// Some strong keys.
     struct Keys {
         /// up to 100 strong keys
         keys: Required<Raw> as "array",

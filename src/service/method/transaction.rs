@@ -25,7 +25,6 @@ methods! {
 }
 
 params! {
-    /// A transaction.
     struct Transact {
         /// [{put, get or remove: {key, …}}], run if all conditions in `if` are true
         then: Required<Raw> as "array",

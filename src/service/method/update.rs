@@ -21,17 +21,13 @@ methods! {
 }
 
 params! {
-    /// The header of an update.
     struct Begin {
         /// the first 4,096 bytes of an update file
         head_base64: Bytes,
         /// true: allow a version older than the running one
         downgrade: bool,
     }
-}
 
-params! {
-    /// A part of an update.
     struct Write {
         /// the offset of this part in the root image, in bytes
         offset: u64 = 0..=roundel_wire::update::ROOT_BYTES_MAX,

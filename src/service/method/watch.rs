@@ -22,7 +22,6 @@ methods! {
 }
 
 params! {
-    /// A watch of strong keys.
     pub(crate) struct Watch {
         /// text that begins with strong/
         prefix: Required<Prefix>,

@@ -46,7 +46,6 @@ methods! {
 }
 
 params! {
-    /// A target for notifications.
     struct NewTarget {
         /// the URL to send to
         url: String,
@@ -59,18 +58,12 @@ params! {
         /// the SHA-256 of a self-signed certificate
         certificate: Option<String>,
     }
-}
 
-params! {
-    /// A target.
     struct OfTarget {
         /// a target's name
         name: String,
     }
-}
 
-params! {
-    /// The rhythm of a bucket.
     struct ExpectWrites {
         /// a bucket's name
         bucket: BucketName,

@@ -211,7 +211,6 @@ methods! {
 }
 
 params! {
-    /// A prefix, and whether to publish it.
     struct Publish {
         /// text that the keys begin with
         prefix: Required<Prefix>,

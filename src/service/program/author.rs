@@ -92,7 +92,7 @@ impl Service {
             );
         };
         for event in events {
-            self.raise_event(event, None, 0).await;
+            self.scripts().raise_event(event, None, 0).await;
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use serde_json::value::RawValue;
 
+use super::Scripts;
 use roundel_base::call::Call;
 use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::{Json, Request};
@@ -12,16 +13,15 @@ use super::alias::merge;
 use super::catalog::Alias;
 use super::route::params_of;
 use super::{Callee, Target};
-use crate::Service;
 use crate::context::CallContext;
 use crate::method::strong::Lock;
 use crate::method::watch::Watch;
 use crate::method::{Args, Outcome, Params};
 
-impl Service {
+impl Scripts<'_> {
     /// Runs the callee and then its routes. The caller must be authorised already.
     pub(crate) async fn call_name(
-        &self,
+        self,
         callee: &Callee,
         request: &Request<'_>,
         context: &CallContext,
@@ -33,14 +33,14 @@ impl Service {
     }
 
     async fn call_alias(
-        &self,
+        self,
         alias: &Alias,
         callee: &Callee,
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
         if matches!(callee.target, Target::BuiltIn(_)) {
-            super::name::check_not_taken(self, &alias.method)?;
+            super::name::check_not_taken(self.service, &alias.method)?;
         }
         let text = merge(request.params_text, alias.defaults.as_deref());
         let params = text
@@ -79,7 +79,7 @@ impl Service {
     }
 
     async fn call_target(
-        &self,
+        self,
         callee: &Callee,
         request: &Request<'_>,
         context: &CallContext,
@@ -90,8 +90,18 @@ impl Service {
                     .await?
             }
             Target::BuiltIn(method) => match &context.dry {
-                Some(dry) => self.simulation(dry).run(method, request, context).await?,
-                None => self.run_method(method, request, context).await?,
+                Some(dry) => {
+                    self.service
+                        .simulation(dry)
+                        .run(method, request, context)
+                        .await?
+                }
+                None => {
+                    self.service
+                        .rpc()
+                        .run_method(method, request, context)
+                        .await?
+                }
             },
         };
         if let Some(attempt) = &context.attempt {
@@ -101,11 +111,11 @@ impl Service {
             Target::Script(script) => &script.name,
             Target::BuiltIn(method) => method.name,
         };
-        let catalog = self.catalog();
+        let catalog = self.service.catalog();
         let has_routes = catalog.is_some_and(|catalog| catalog.routes.contains_key(name));
         // The routes of a taken name were written for the owner's method.
         let is_built_in = matches!(callee.target, Target::BuiltIn(_));
-        match has_routes && !(is_built_in && super::name::is_taken(self, name)) {
+        match has_routes && !(is_built_in && super::name::is_taken(self.service, name)) {
             true => {
                 self.follow_routes_boxed(name, request, result, context)
                     .await

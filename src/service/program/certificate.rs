@@ -22,7 +22,6 @@ methods! {
 }
 
 params! {
-    /// A certificate to import.
     struct Pem {
         /// the certificate, its issuers and its private key
         pem: String,

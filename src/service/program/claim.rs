@@ -6,6 +6,7 @@
 
 use serde_json::json;
 
+use super::Scripts;
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::item::{Key, Value};
 use roundel_base::program::firing::{Cause, Firing};
@@ -16,7 +17,7 @@ use roundel_base::strong::request::{
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::Code;
 
-use crate::{Failure, Service};
+use crate::Failure;
 
 /// The prefix of the claim keys, which is followed by the rule's name.
 const CLAIM_PREFIX: &str = "script/";
@@ -28,13 +29,13 @@ const ATTEMPTS_MAX: usize = 64;
 /// The right of this board to run a firing: the claim key, and the revision that it wrote.
 pub(super) struct Claim(Key, Revision);
 
-impl Service {
+impl Scripts<'_> {
     /// Claims a firing against all boards, on both sides of a partition. Returns `None` if another
     /// board has claimed it.
-    pub(super) async fn claim(&self, firing: &Firing) -> Result<Option<Claim>, Failure> {
+    pub(super) async fn claim(self, firing: &Firing) -> Result<Option<Claim>, Failure> {
         let key = Key::new(&format!("{PREFIX}{CLAIM_PREFIX}{}", firing.name))
             .map_err(|error| Failure::params(error.to_string()))?;
-        let mark = json!(mark(firing, self.now().wall.0)).to_string();
+        let mark = json!(mark(firing, self.service.now().wall.0)).to_string();
         // Other boards claim other keys of the same trigger through the same strong key.
         for _ in 0..ATTEMPTS_MAX {
             let current = match self.run_step(None, Step::Get(key.clone())).await? {
@@ -42,7 +43,7 @@ impl Service {
                 _ => None,
             };
             if let Some((last, revision)) = &current {
-                let previous = lock(&self.scripts().claims).insert(firing.name.clone(), *revision);
+                let previous = lock(&self.state.claims).insert(firing.name.clone(), *revision);
                 let is_stale = previous == Some(*revision);
                 if !is_claimable(firing, mark.as_bytes(), last.bytes(), is_stale) {
                     return Ok(None);
@@ -66,7 +67,7 @@ impl Service {
     }
 
     /// Releases the claim on a firing that this board cannot start, so that the next board can.
-    pub(super) async fn release_claim(&self, Claim(key, revision): Claim) {
+    pub(super) async fn release_claim(self, Claim(key, revision): Claim) {
         let unchanged = Condition::Version(key.clone(), Some(revision));
         // If this fails, the next board logs why it does not run.
         let _ = self.run_step(Some(unchanged), Step::Remove(key)).await;
@@ -74,7 +75,7 @@ impl Service {
 
     /// Runs one step on a strong key. Returns `None` if the condition is not met.
     async fn run_step(
-        &self,
+        self,
         condition: Option<Condition>,
         step: Step,
     ) -> Result<Option<(Outcome, Revision)>, Failure> {
@@ -83,7 +84,7 @@ impl Service {
             then: vec![step],
             otherwise: Vec::new(),
         }));
-        match self.board.call(call).await? {
+        match self.service.board.call(call).await? {
             Reply::Strong(StrongReply::Done {
                 answer:
                     Answer::Done {

@@ -53,7 +53,6 @@ methods! {
 }
 
 params! {
-    /// A token to create.
     struct NewToken {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,
@@ -295,7 +294,11 @@ impl Service {
 
     /// Returns bytes that nobody can predict, and never the same twice.
     pub fn random_secret(&self) -> [u8; 32] {
-        let number = self.scripts().secrets_made.fetch_add(1, Ordering::Relaxed);
+        let number = self
+            .scripts()
+            .state
+            .secrets_made
+            .fetch_add(1, Ordering::Relaxed);
         let info: [&[u8]; 2] = [b"roundel credential", &number.to_be_bytes()];
         hkdf::derive(&self.env().seed, &[], &info)
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::Scripts;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Reply};
 use roundel_base::program::delay::{
@@ -31,7 +32,6 @@ methods! {
 }
 
 params! {
-    /// A delayed call.
     struct NewDelay {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,
@@ -42,10 +42,7 @@ params! {
         /// its parameters, at most 1,024 bytes
         params: Raw,
     }
-}
 
-params! {
-    /// A delay.
     struct OfDelay {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,
@@ -151,7 +148,7 @@ fn read_delay(service: &Service, params: NewDelay) -> Outcome<Delay> {
 
 /// Refuses a call that cannot work now, while a client is there to see the error.
 fn check_delayed_method(service: &Service, method: &str) -> Result<(), Failure> {
-    let Some(callee) = service.resolve(method) else {
+    let Some(callee) = service.scripts().resolve(method) else {
         let shown: String = method.chars().take(64).collect();
         return Err(Failure::params(format!(
             "the delay's method '{shown}' is not defined or is paused; `roundel script list` \
@@ -191,7 +188,7 @@ pub(super) fn rule_of(name: &str, delay: &Delay) -> Rule {
     }
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Refuses to forward jobs and delays for an unauthenticated client. The receiving board learns
     /// only the client's scope, which is `write` on a trusted LAN.
     pub(crate) fn check_forwardable(
@@ -202,7 +199,7 @@ impl Service {
         let needs_auth = |it: Callee| it.is_for_delays() || it.is_job();
         match context.caller {
             Caller::Stranger { .. } if self.resolve(method).is_some_and(needs_auth) => {
-                self.authorize_code(context)
+                self.service.authorize_code(context)
             }
             _ => Ok(()),
         }

@@ -43,7 +43,10 @@ impl<'a> Simulation<'a> {
             let change = change.transpose()?;
             let outcome = match (method.effect, method.domain) {
                 (Effect::Reads | Effect::ChangesUnlessDry, _) | (_, Domain::Board) => {
-                    self.service.run_method(method, request, context).await
+                    self.service
+                        .rpc()
+                        .run_method(method, request, context)
+                        .await
                 }
                 (Effect::Changes | Effect::ReplacesKey, _) => Err(Failure::not_simulated()),
             };

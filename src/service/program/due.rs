@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value as JsonValue, json};
 
+use super::Scripts;
 use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
@@ -26,11 +27,11 @@ use super::catalog::{Rule, Script};
 use super::delay::rule_of;
 use super::log::{RunEnd, RunStatus};
 use super::route::params_of;
+use crate::Failure;
 use crate::cause::{RunCause, RunEvent};
 use crate::context::{Attempt, CallContext};
 use crate::method::Outcome;
 use crate::race;
-use crate::{Failure, Service};
 
 /// The time that scripts get to run when a board leaves.
 const LEAVING_TIME: Duration = Duration::from_millis(500);
@@ -116,28 +117,31 @@ fn was_refused(failure: &Failure) -> bool {
         .contains(&failure.code)
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Runs a firing that is due on this board, and reports its outcome to the board.
-    pub async fn run_due(&self, firing: Firing) {
+    pub async fn run_due(self, firing: Firing) {
         let number = firing.number;
         let ended = self.run_firing(&firing).await;
         // A board that is stopping does not need the outcome.
-        let _ = self.board.call(Call::Ran { number, ended }).await;
+        let _ = self.service.board.call(Call::Ran { number, ended }).await;
         if matches!(ended, RunOutcome::Done | RunOutcome::Failed) {
-            self.scripts().unsettled.settle(&self.board, firing).await;
+            self.state
+                .unsettled
+                .settle(&self.service.board, firing)
+                .await;
         }
     }
 
-    async fn run_firing(&self, firing: &Firing) -> RunOutcome {
+    async fn run_firing(self, firing: &Firing) -> RunOutcome {
         let skip = |reason: &str| {
-            let log = &self.scripts().log;
+            let log = &self.state.log;
             let cause = RunCause::from(&firing.cause);
-            log.skip(self.now(), &firing.name, cause, reason);
+            log.skip(self.service.now(), &firing.name, cause, reason);
             RunOutcome::Refused
         };
         let rule = match &firing.cause {
             Cause::Delay { delay, .. } => Some(Arc::new(rule_of(&firing.name, delay))),
-            _ => (self.catalog())
+            _ => (self.service.catalog())
                 .and_then(|catalog| catalog.rules.get(firing.name.as_str()).cloned()),
         };
         let Some(rule) = rule else {
@@ -154,7 +158,7 @@ impl Service {
         }
         if can_wait(&firing.cause) && self.script_of(&rule).is_some_and(|it| it.parallel) {
             let name = firing.name.clone();
-            let _ = self.board.call(Call::Parallel { name }).await;
+            let _ = self.service.board.call(Call::Parallel { name }).await;
         }
         if rule.split() != Some(Split::Lock) {
             return self.execute_rule(&rule, firing).await;
@@ -179,7 +183,7 @@ impl Service {
         }
     }
 
-    async fn execute_rule(&self, rule: &Rule, firing: &Firing) -> RunOutcome {
+    async fn execute_rule(self, rule: &Rule, firing: &Firing) -> RunOutcome {
         let event = self.build_event(rule, firing).await;
         let attempt = Arc::new(Attempt {
             can_wait: can_wait(&firing.cause),
@@ -195,7 +199,7 @@ impl Service {
             ..CallContext::for_rule(account(rule), firing.hops, run_event)
         };
         // A script's run writes its own log entry.
-        let (is_script, began) = (self.script_of(rule).is_some(), self.now());
+        let (is_script, began) = (self.script_of(rule).is_some(), self.service.now());
         let outcome = match self.call_rule_method(rule, &event, &context).await {
             Ok(result) => self.run_rule_routes(rule, result, &context).await,
             Err(failure) if !is_script || attempt.has_run.load(Ordering::Relaxed) => Err(failure),
@@ -210,12 +214,12 @@ impl Service {
         let is_script_error = |failure: &Failure| failure.code == Code::ScriptFailed.number();
         let is_recorded = is_script && outcome.as_ref().err().is_none_or(is_script_error);
         if !is_recorded {
-            let log = &self.scripts().log;
+            let log = &self.state.log;
             // Logs are sorted by time, and a failed route must follow the run of its script.
-            let began = if is_script { self.now() } else { began };
+            let began = if is_script { self.service.now() } else { began };
             let number = log.begin(began, &rule.name, RunCause::from(&firing.cause), None);
             log.end(
-                self.now(),
+                self.service.now(),
                 number,
                 RunEnd {
                     failed,
@@ -228,7 +232,7 @@ impl Service {
 
     /// Logs a misfire: a firing that did not run exactly once to completion.
     pub fn log_misfire(&self, misfire: &Misfire) {
-        let catalog = self.catalog();
+        let catalog = self.service.catalog();
         let rule = catalog.as_ref().and_then(|it| it.rules.get(&*misfire.name));
         let cause = match rule.map(|rule| (&rule.event, &rule.prefix)) {
             Some((Some(event), _)) => RunCause::Event(event.clone()),
@@ -237,8 +241,14 @@ impl Service {
             _ => RunCause::Timer,
         };
         let (outcome, reason) = describe_misfire(misfire.mishap);
-        let log = &self.scripts().log;
-        log.record(self.now(), &misfire.name, (cause, None), outcome, &reason);
+        let log = &self.state.log;
+        log.record(
+            self.service.now(),
+            &misfire.name,
+            (cause, None),
+            outcome,
+            &reason,
+        );
     }
 
     /// Returns the method of a rule, if it is a script.
@@ -252,7 +262,8 @@ impl Service {
     /// Returns whether a rule has enough budget to finish a run. This paces a queue of firings, so
     /// that they do not fail at the per-minute limits.
     fn has_budget(&self, rule: &Rule) -> bool {
-        let has_writes = lock(&self.scripts().budgets).has_reserve(self.now().time, account(rule));
+        let has_writes =
+            lock(&self.state.budgets).has_reserve(self.service.now().time, account(rule));
         has_writes
             && self
                 .script_of(rule)
@@ -261,14 +272,14 @@ impl Service {
 
     /// Returns whether the named script has enough budget to finish a run.
     pub(super) fn has_script_budget(&self, name: &str) -> bool {
-        let (now, budgets) = (self.now().time, lock(&self.scripts().budgets));
+        let (now, budgets) = (self.service.now().time, lock(&self.state.budgets));
         budgets.may_run(now, name)
             && budgets.has_reserve(now, name)
             && budgets.has_reserve(now, &format!("{name} devices"))
     }
 
     async fn call_rule_method(
-        &self,
+        self,
         rule: &Rule,
         event: &RawValue,
         context: &CallContext,
@@ -276,7 +287,7 @@ impl Service {
         let Some(method) = &rule.method else {
             return Ok(event.to_owned());
         };
-        super::name::check_not_taken(self, method)?;
+        super::name::check_not_taken(self.service, method)?;
         self.count_direct_write(method, context)?;
         let given = rule.params.as_ref().map(|params| Json::from_raw(params));
         let request = Request {
@@ -286,12 +297,15 @@ impl Service {
             id: Some(Json::NULL),
             ..Request::default()
         };
-        self.dispatch_boxed(request, context.clone()).await
+        self.service
+            .rpc()
+            .dispatch_boxed(request, context.clone())
+            .await
     }
 
     /// Runs a rule's routes with its result.
     async fn run_rule_routes(
-        &self,
+        self,
         rule: &Rule,
         result: Box<RawValue>,
         context: &CallContext,
@@ -303,7 +317,7 @@ impl Service {
     }
 
     /// Builds the event object that tells a script why it runs.
-    async fn build_event(&self, rule: &Rule, firing: &Firing) -> Box<RawValue> {
+    async fn build_event(self, rule: &Rule, firing: &Firing) -> Box<RawValue> {
         let name = public_name(rule);
         let mut event = json!({"cause": RunCause::from(&firing.cause), "name": name});
         if let Some((key, version)) = firing.cause.key() {
@@ -350,7 +364,7 @@ impl Service {
     }
 
     /// Reads a key's value, at least as new as the version `since` that caused the firing.
-    async fn read_at_least(&self, key: &Key, since: Version) -> Option<(Value, Version)> {
+    async fn read_at_least(self, key: &Key, since: Version) -> Option<(Value, Version)> {
         // One replica of a merged value can have a later version and still lack this change.
         let levels = match kind_of(&since) {
             Some(_) => [Consistency::Quorum, Consistency::One],
@@ -358,7 +372,11 @@ impl Service {
         };
         for consistency in levels {
             let key = key.clone();
-            let found = self.board.call(Call::Get { key, consistency }).await;
+            let found = self
+                .service
+                .board
+                .call(Call::Get { key, consistency })
+                .await;
             if let Ok(Reply::Value { value, version, .. }) = found
                 && version >= since
             {
@@ -370,7 +388,7 @@ impl Service {
 
     /// Raises an event of this board. Its routes run here, and its triggers where the scheduler
     /// assigns them.
-    pub async fn raise_event(&self, event: &str, board: Option<Id>, hops: u8) {
+    pub async fn raise_event(self, event: &str, board: Option<Id>, hops: u8) {
         if self.has_subscribers(event) {
             let payload = json!({"cause": event, "node": board});
             self.raise(event, board, hops, payload, None).await;
@@ -378,7 +396,7 @@ impl Service {
     }
 
     /// Raises an event of a client's request. Its routes are charged to that client.
-    pub(crate) async fn raise_request_event(&self, event: &str, client: &CallContext) {
+    pub(crate) async fn raise_request_event(self, event: &str, client: &CallContext) {
         if self.has_subscribers(event) {
             let payload = json!({"cause": event, "node": null});
             Box::pin(self.raise(event, None, 0, payload, Some(client.source))).await;
@@ -387,7 +405,7 @@ impl Service {
 
     /// Raises `log_occurred` for a warning in this board's log. Returns whether a route or trigger
     /// subscribes to it.
-    pub async fn raise_log_event(&self, line: &str, me: Id) -> bool {
+    pub async fn raise_log_event(self, line: &str, me: Id) -> bool {
         let event = "log_occurred";
         let has_subscribers = self.has_subscribers(event);
         if has_subscribers {
@@ -398,7 +416,7 @@ impl Service {
     }
 
     /// Raises an event that has a text for people.
-    pub async fn raise_text_event(&self, event: &str, text: &str) {
+    pub async fn raise_text_event(self, event: &str, text: &str) {
         if self.has_subscribers(event) {
             let payload = json!({"cause": event, "node": null, "text": text});
             self.raise(event, None, 0, payload, None).await;
@@ -407,12 +425,12 @@ impl Service {
 
     /// Returns whether a route or a trigger subscribes to this event.
     fn has_subscribers(&self, event: &str) -> bool {
-        let catalog = self.catalog();
+        let catalog = self.service.catalog();
         catalog.is_some_and(|catalog| catalog.events.iter().any(|wanted| wanted == event))
     }
 
     async fn raise(
-        &self,
+        self,
         event: &str,
         board: Option<Id>,
         hops: u8,
@@ -424,7 +442,7 @@ impl Service {
             board,
             hops,
         };
-        let _ = self.board.call(raised).await;
+        let _ = self.service.board.call(raised).await;
         let cause = RunCause::Event(event.to_owned());
         let run_event = RunEvent {
             cause: cause.clone(),
@@ -436,29 +454,29 @@ impl Service {
         let result = RawValue::from_string(payload.to_string());
         let result = result.expect("a serialised JSON value is valid JSON");
         if let Err(failure) = self.follow_routes(event, None, result, &context).await {
-            let log = &self.scripts().log;
-            log.skip(self.now(), event, cause, &failure.reason());
+            let log = &self.state.log;
+            log.skip(self.service.now(), event, cause, &failure.reason());
         }
     }
 
     /// Raises `pre_deactivate` before this board leaves its ring, and gives scripts a moment to
     /// run.
-    pub async fn before_leaving(&self) {
+    pub async fn before_leaving(self) {
         self.raise_leave_event("pre_deactivate").await;
     }
 
     /// Raises `post_deactivated` after this board has left its ring, and gives scripts a moment to
     /// run before the process exits.
-    pub async fn after_leaving(&self) {
+    pub async fn after_leaving(self) {
         self.raise_leave_event("post_deactivated").await;
     }
 
-    async fn raise_leave_event(&self, event: &str) {
-        let catalog = self.catalog();
+    async fn raise_leave_event(self, event: &str) {
+        let catalog = self.service.catalog();
         if catalog.is_some_and(|catalog| catalog.events.iter().any(|wanted| wanted == event)) {
             let payload = self.raise_event(event, None, 0);
-            race(payload, self.sleep(LEAVING_TIME)).await;
-            self.sleep(LEAVING_TIME).await;
+            race(payload, self.service.sleep(LEAVING_TIME)).await;
+            self.service.sleep(LEAVING_TIME).await;
         }
     }
 }

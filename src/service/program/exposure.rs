@@ -266,7 +266,6 @@ methods! {
 }
 
 params! {
-    /// An exposed secret.
     struct OfSecret {
         /// that of an S3 key
         access_key: Option<String>,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 
+use super::Scripts;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::id::Id;
 use roundel_script::Realm;
@@ -14,9 +15,9 @@ use roundel_wire::jsonrpc::{Code, Json};
 use super::catalog::Route;
 use super::define::TIMEOUT_MS_DEFAULT;
 use super::run::{JOB, Work};
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::Outcome;
-use crate::{Failure, Service};
 
 /// The time limit of an expression, which is that of any other run. It includes the wait for the
 /// processor, which a worker gets last on a busy board.
@@ -33,19 +34,19 @@ fn parenthesize(expression: &str) -> String {
     format!("({expression}\n)")
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Evaluates the condition of a request, once, on the board that received it.
     ///
     /// # Errors
     /// -32010 unless it is true.
     pub(crate) async fn check_condition(
-        &self,
+        self,
         condition: &str,
         params: Option<Json<'_>>,
         previous_result: Option<&RawValue>,
         context: &CallContext,
     ) -> Result<(), Failure> {
-        self.authorize_code(context)?;
+        self.service.authorize_code(context)?;
         let input = format!(
             r#"{{"params":{},"prev_result":{}}}"#,
             params.unwrap_or(Json::NULL).text(),
@@ -70,7 +71,7 @@ impl Service {
 
     /// Evaluates a route's condition and parameters against its source's result.
     pub(super) async fn evaluate_route(
-        &self,
+        self,
         route: &Route,
         result: &RawValue,
         params: &str,
@@ -107,7 +108,7 @@ impl Service {
     /// Runs `function` and charges its processor time to `name`, so that jobs cannot starve an
     /// owner's routes.
     async fn evaluate(
-        &self,
+        self,
         name: &str,
         code: &str,
         function: &str,

@@ -13,6 +13,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Scripts;
 use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -51,11 +52,11 @@ pub(super) struct Usage {
     rate: TokenBucket,
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Returns the webhook with this secret.
     pub(crate) fn find_hook(&self, secret: &str) -> Option<Arc<Hook>> {
         let digest = Id::of(secret.as_bytes());
-        self.catalog()?.hooks.get(&digest).cloned()
+        self.service.catalog()?.hooks.get(&digest).cloned()
     }
 
     /// Returns whether a name is that of a script, or of an alias for one.
@@ -66,8 +67,11 @@ impl Service {
 
     /// Counts a request. Returns `false` if it exceeds the webhook's rate.
     pub(crate) fn admit_hook_request(&self, hook: &Hook) -> bool {
-        let (now, catalog) = (self.now().time, self.catalog().unwrap_or_default());
-        let mut usages = lock(&self.scripts().hook_usages);
+        let (now, catalog) = (
+            self.service.now().time,
+            self.service.catalog().unwrap_or_default(),
+        );
+        let mut usages = lock(&self.state.hook_usages);
         if !usages.contains_key(&hook.digest) {
             usages.retain(|digest, _| catalog.hooks.contains_key(digest));
         }
@@ -92,7 +96,6 @@ methods! {
 }
 
 params! {
-    /// A webhook to create.
     struct NewHook {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,
@@ -166,7 +169,7 @@ async fn revoke_hook(service: &Service, params: OfName, context: &CallContext) -
 /// Lists the webhooks, with their use on this board.
 pub(super) fn list(service: &Service) -> Vec<HookView> {
     let (now, catalog) = (service.now().time, service.catalog().unwrap_or_default());
-    let usages = lock(&service.scripts().hook_usages);
+    let usages = lock(&service.scripts().state.hook_usages);
     let mut hooks: Vec<_> = catalog.hooks.values().collect();
     hooks.sort_by_key(|hook| &hook.name);
     let rows = hooks.into_iter().map(|hook| {
@@ -197,7 +200,7 @@ fn hook_target(service: &Service, params: &NewHook) -> Result<HookTarget, Failur
         (None, Some(prefix), None, None) if prefix.len() < limit::KEY_BYTES_MAX => {
             Ok(HookTarget::Prefix(prefix))
         }
-        (None, None, Some(method), None) if service.is_script(&method) => {
+        (None, None, Some(method), None) if service.scripts().is_script(&method) => {
             Ok(HookTarget::Method(method))
         }
         (None, None, Some(method), None) => Err(Failure::params(format!(
@@ -234,7 +237,7 @@ fn check_chosen_secret(service: &Service, secret: String) -> Result<String, Fail
                  to get a random one",
         ));
     }
-    match service.find_hook(&secret) {
+    match service.scripts().find_hook(&secret) {
         None => Ok(secret),
         Some(other) => Err(Failure::params(format!(
             "webhook '{}' already has this secret; revoke it first",

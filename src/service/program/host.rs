@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::Scripts;
 use roundel_base::access::Scope;
 use roundel_base::limit;
 use roundel_base::sync::lock;
@@ -31,6 +32,7 @@ impl roundel_script::Host for Host {
         Box::pin(async move {
             match self
                 .service
+                .scripts()
                 .serve_script_call(run, &call, &self.running)
                 .await
             {
@@ -45,7 +47,7 @@ impl roundel_script::Host for Host {
     }
 
     fn print(&self, line: String) {
-        let log = &self.service.scripts().log;
+        let log = &self.service.scripts().state.log;
         log.print(self.running.number, line);
     }
 
@@ -81,7 +83,7 @@ fn encode_request(call: &HostCall) -> String {
     text
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Counts a call by a timer, a trigger, an event or one of their routes, if it is a built-in
     /// method that writes. A script's writes are counted as it makes them.
     ///
@@ -103,7 +105,7 @@ impl Service {
     }
 
     fn count_write(&self, name: &str) -> Result<(), Failure> {
-        match lock(&self.scripts().budgets).try_charge_write(self.now().time, name) {
+        match lock(&self.state.budgets).try_charge_write(self.service.now().time, name) {
             true => Ok(()),
             false => Err(Failure::new(
                 Code::Unavailable,
@@ -113,7 +115,7 @@ impl Service {
         }
     }
 
-    async fn serve_script_call(&self, run: RunId, call: &HostCall, running: &Running) -> Outcome {
+    async fn serve_script_call(self, run: RunId, call: &HostCall, running: &Running) -> Outcome {
         if running.calls.fetch_add(1, Ordering::Relaxed) >= limit::SCRIPT_CALLS_MAX {
             return Err(Failure::new(
                 Code::Unavailable,
@@ -157,7 +159,7 @@ impl Service {
             source: running.context.source,
             attempt: None,
         };
-        let outcome = self.run_on_boards(&request, &context).await;
+        let outcome = self.service.rpc().run_on_boards(&request, &context).await;
         if writes && !is_dry && outcome.is_ok() {
             running.wrote.fetch_add(1, Ordering::Relaxed);
         }

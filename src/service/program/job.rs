@@ -22,7 +22,6 @@ methods! {
 }
 
 params! {
-    /// Code to run once.
     struct Job {
         /// JavaScript
         code: String,
@@ -39,10 +38,7 @@ params! {
         /// any JSON, which the code sees as params
         params: Raw,
     }
-}
 
-params! {
-    /// A part of the log.
     struct Runs {
         /// only runs of this definition; "job" for posted code
         name: Option<String>,
@@ -76,13 +72,13 @@ async fn post_job(service: &Service, params: Job, context: &CallContext) -> Outc
         params: params.params.json().unwrap_or(Json::NULL).text().into(),
         time_max: Duration::from_millis(params.timeout.unwrap_or(TIMEOUT_MS_DEFAULT as u64)),
         parallel: true,
-        rights: service.rights(context.caller),
+        rights: service.scripts().rights(context.caller),
     };
-    service.run_work(work, context.clone()).await
+    service.scripts().run_work(work, context.clone()).await
 }
 
 async fn get_script_log(service: &Service, params: Runs, _: &CallContext) -> Outcome<ScriptLog> {
-    let log = &service.scripts().log;
+    let log = &service.scripts().state.log;
     let (runs, lines, next) = log.after(params.name.as_deref(), params.after.unwrap_or(0));
     let (runs, lines) = match params.last {
         true => (lasts(runs), Vec::new()),

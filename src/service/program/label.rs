@@ -27,7 +27,6 @@ methods! {
 }
 
 params! {
-    /// The label of a board.
     struct NewLabel {
         /// any text of up to 64 characters; "" removes it
         label: String,

@@ -69,15 +69,11 @@ methods! {
 }
 
 params! {
-    /// A definition.
     pub(super) struct OfName {
         /// 1 to 64 letters, digits, '-' and '_'
         name: String,
     }
-}
 
-params! {
-    /// A route.
     struct OfRoute {
         /// the route's name
         name: Option<String>,
@@ -86,9 +82,7 @@ params! {
         /// the route's destination, if no name is given
         dest: Option<String>,
     }
-}
 
-params! {
     /// Many definitions. Its lists are in the order of [`LISTS`].
     struct NewProgram {
         /// a list of set_method parameters
@@ -254,7 +248,7 @@ async fn set_program(
     let (replace, dry) = (params.replace, params.dry);
     let program = service.env().program.borrow().clone();
     reconcile(&mut draft, &program, &service.env().cluster_name, replace)?;
-    service.pin_devices(&mut draft).await;
+    service.scripts().pin_devices(&mut draft).await;
     let (mut report, mut changes) = compare(&program, draft, replace);
     if zone.is_some_and(|zone| zone.is_empty()) && ring_zone(&program).is_some() {
         report.removed.push(ZONE.to_owned());
@@ -294,11 +288,14 @@ async fn set(
     }
     let cluster = &service.env().cluster_name;
     reconcile(std::slice::from_mut(&mut draft), &program, cluster, false)?;
-    service.pin_devices(std::slice::from_mut(&mut draft)).await;
+    service
+        .scripts()
+        .pin_devices(std::slice::from_mut(&mut draft))
+        .await;
     for check in &draft.check {
         check_code(service, check).await?;
     }
-    let (name, warning) = (draft.slot.name.clone(), service.warning(&draft));
+    let (name, warning) = (draft.slot.name.clone(), service.scripts().warning(&draft));
     service
         .define(vec![with_author(draft, author)], context)
         .await?;

@@ -98,6 +98,13 @@ pub(super) struct ScriptState {
     secrets_made: AtomicU64,
 }
 
+/// The part of a service that resolves names, and runs scripts and rules.
+#[derive(Clone, Copy)]
+pub struct Scripts<'a> {
+    service: &'a Service,
+    state: &'a ScriptState,
+}
+
 /// The result of resolving a method name.
 #[derive(Clone)]
 pub(super) struct Callee {
@@ -167,8 +174,12 @@ impl Callee {
 }
 
 impl Service {
-    fn scripts(&self) -> &ScriptState {
-        &self.shared.scripts
+    /// Returns the part that resolves names, and runs scripts and rules.
+    pub fn scripts(&self) -> Scripts<'_> {
+        Scripts {
+            service: self,
+            state: &self.shared.scripts,
+        }
     }
 
     pub(crate) fn program_alerts(&self) -> alert::ProgramAlerts<'_> {
@@ -189,23 +200,29 @@ impl Service {
         if program.entries.is_empty() {
             return None;
         }
-        let mut parsed = lock(&self.scripts().parsed);
+        let mut parsed = lock(&self.scripts().state.parsed);
         if !Arc::ptr_eq(&parsed.0, &program) {
             *parsed = (program.clone(), Arc::new(Catalog::read(&program)));
         }
         Some(parsed.1.clone())
     }
+}
 
+impl Scripts<'_> {
     /// Resolves a name, in this order: a built-in method that cannot be replaced, a script, any
     /// other built-in method, an alias, a built-in method with hyphens in its name. A leading
     /// underscore selects the built-in method.
     pub(super) fn resolve(&self, name: &str) -> Option<Callee> {
-        let built_in = self.table().find(name);
+        let built_in = self.service.table().find(name);
         let is_free = match &built_in {
             Some(method) => is_replaceable(method) && !name.starts_with('_'),
             None => true,
         };
-        let catalog = if is_free { self.catalog() } else { None };
+        let catalog = if is_free {
+            self.service.catalog()
+        } else {
+            None
+        };
         let script = |name: &str| catalog.as_ref()?.scripts.get(name).cloned();
         if let Some(script) = script(name) {
             return Some(Callee {
@@ -225,12 +242,12 @@ impl Service {
         let Some(alias) = alias.cloned() else {
             let is_free = !self.is_defined(name) || name.starts_with('_');
             return is_free
-                .then(|| self.table().find_spelt(name))?
+                .then(|| self.service.table().find_spelt(name))?
                 .map(Callee::from);
         };
         let target = match script(&alias.method) {
             Some(script) => Target::Script(script),
-            None => Target::BuiltIn(self.table().find_spelt(&alias.method)?),
+            None => Target::BuiltIn(self.service.table().find_spelt(&alias.method)?),
         };
         Some(Callee {
             alias: Some(alias),
@@ -241,16 +258,16 @@ impl Service {
     /// Returns whether a method or alias of this name is defined. If the name does not resolve, the
     /// definition is paused.
     pub(super) fn is_defined(&self, name: &str) -> bool {
-        let program = self.env().program.borrow().clone();
+        let program = self.service.env().program.borrow().clone();
         let found = program.get(Namespace::Named, name);
         found.is_some_and(|(it, _)| matches!(it.kind, Kind::Method | Kind::Alias))
     }
 
     /// Returns the method, script or alias whose name is closest to a misspelt one.
     pub(super) fn nearest(&self, name: &str) -> Option<String> {
-        let catalog = self.catalog().unwrap_or_default();
+        let catalog = self.service.catalog().unwrap_or_default();
         let defined = catalog.scripts.keys().chain(catalog.aliases.keys());
-        let built_in = self.table().nearest(name);
+        let built_in = self.service.table().nearest(name);
         let found = built_in.or_else(|| nearest(name, defined.map(AsRef::as_ref)));
         found.map(str::to_owned)
     }

@@ -42,7 +42,7 @@ pub(super) fn taken_names(service: &Service) -> Vec<String> {
 
 /// Returns whether this is the name of both a built-in method and one of the owner's.
 pub(super) fn is_taken(service: &Service, name: &str) -> bool {
-    service.is_defined(name) && check_name_available(name, service.table()).is_err()
+    service.scripts().is_defined(name) && check_name_available(name, service.table()).is_err()
 }
 
 /// Refuses a taken name to a rule, a route or an alias. They were written for the owner's method:

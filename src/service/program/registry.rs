@@ -22,7 +22,6 @@ methods! {
 }
 
 params! {
-    /// A new entry.
     struct Entry {
         /// text
         key: String,
@@ -31,10 +30,7 @@ params! {
         /// alias of value
         val: Raw,
     }
-}
 
-params! {
-    /// An entry.
     struct OfKey {
         /// text
         key: String,
@@ -56,7 +52,7 @@ async fn set_registry(service: &Service, params: Entry, context: &CallContext) -
     let entry = RegistryEntry {
         value: value.unwrap_or_else(|| RawValue::NULL.to_owned()),
         wall_ms: service.now().wall.0,
-        lamport: service.clock().now(),
+        lamport: service.rpc().clock().now(),
     };
     let reason = "the registry is full (1 MiB); remove something, or use put";
     let is_set = with_registry(service, context, |it| it.set(&params.key, entry));
@@ -94,7 +90,7 @@ fn with_registry<T>(
     context: &CallContext,
     work: impl FnOnce(&mut Registry) -> T,
 ) -> T {
-    let mut real = lock(&service.scripts().registry);
+    let mut real = lock(&service.scripts().state.registry);
     match &context.dry {
         Some(dry) => work(lock(&dry.registry).get_or_insert_with(|| real.clone())),
         None => work(&mut real),

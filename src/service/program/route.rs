@@ -8,12 +8,12 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
+use super::Scripts;
 use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Json, Params, Request};
 
 use super::catalog::Route;
 use super::define::RouteTarget;
-use crate::Service;
 use crate::cause::{RunCause, RunEvent};
 use crate::context::CallContext;
 use crate::method::{Outcome, PARSED_PARAMS_MAX, trim_params};
@@ -27,16 +27,16 @@ pub(crate) fn params_of(text: Json<'_>) -> Params<'_> {
     params
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Runs the routes of a source that has succeeded.
     pub(crate) async fn follow_routes(
-        &self,
+        self,
         source: &str,
         params: Option<Json<'_>>,
         result: Box<RawValue>,
         context: &CallContext,
     ) -> Outcome {
-        let catalog = self.catalog();
+        let catalog = self.service.catalog();
         let Some(routes) = catalog
             .as_ref()
             .and_then(|catalog| catalog.routes.get(source))
@@ -52,8 +52,8 @@ impl Service {
                 Ok(Some(result)) => answer = Some(result),
                 Err(failure) if route.is_event() => {
                     let reason = failure.reason();
-                    let log = &self.scripts().log;
-                    log.skip(self.now(), &route.name, RunCause::Route, &reason);
+                    let log = &self.state.log;
+                    log.skip(self.service.now(), &route.name, RunCause::Route, &reason);
                 }
                 Err(failure) => return Err(failure),
             }
@@ -63,13 +63,13 @@ impl Service {
 
     /// Runs one route. Returns `None` if its condition is not met.
     async fn follow_route(
-        &self,
+        self,
         route: &Route,
         params: Option<Json<'_>>,
         result: &RawValue,
         context: &CallContext,
     ) -> Result<Option<Box<RawValue>>, crate::Failure> {
-        let target = RouteTarget::parse(&route.dest, &self.env().cluster_name)?;
+        let target = RouteTarget::parse(&route.dest, &self.service.env().cluster_name)?;
         let given = params.unwrap_or(Json::NULL);
         let evaluation = self
             .evaluate_route(route, result, given.text(), context)
@@ -77,7 +77,7 @@ impl Service {
         if !evaluation.passes {
             return Ok(None);
         }
-        super::name::check_not_taken(self, &target.method)?;
+        super::name::check_not_taken(self.service, &target.method)?;
         self.count_direct_write(&target.method, context)?;
         let text = Json::from_raw(evaluation.params.as_deref().unwrap_or(result));
         let request = Request {
@@ -104,6 +104,10 @@ impl Service {
             event: Some(context.event.clone().unwrap_or_else(|| event().into())),
             ..context.clone()
         };
-        self.dispatch_boxed(request, context).await.map(Some)
+        self.service
+            .rpc()
+            .dispatch_boxed(request, context)
+            .await
+            .map(Some)
     }
 }

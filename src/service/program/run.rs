@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::Scripts;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
 use roundel_base::sync::lock;
@@ -107,16 +108,16 @@ impl Drop for RunGuard<'_> {
             result: Err(Fault::Late(time)),
             cpu: time.min(time_max).min(limit::SCRIPT_CPU_PER_MINUTE),
         };
-        let _ignored = service.finish_run(running, job_result);
+        let _ignored = service.scripts().finish_run(running, job_result);
     }
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Returns the rights of a caller's run: the caller's own, but never admin.
     pub(super) fn rights(&self, caller: Caller) -> Caller {
         match caller {
             Caller::Stranger { .. } => caller,
-            _ => Caller::Script(self.granted_scope(caller).min(Scope::Write)),
+            _ => Caller::Script(self.service.granted_scope(caller).min(Scope::Write)),
         }
     }
 
@@ -142,8 +143,8 @@ impl Service {
 
     /// Calls a script that makes a decision for this board. Returns `None` if the script does not
     /// exist, fails or times out.
-    pub async fn advise(&self, method: &str, params: &Value) -> Option<Value> {
-        let mut script = Script::clone(self.catalog()?.scripts.get(method)?);
+    pub async fn advise(self, method: &str, params: &Value) -> Option<Value> {
+        let mut script = Script::clone(self.service.catalog()?.scripts.get(method)?);
         script.timeout = script.timeout.min(STRATEGY_TIMEOUT.as_millis() as u64);
         let text = params.to_string();
         let params = Json::parse(&text).ok()?;
@@ -152,22 +153,24 @@ impl Service {
             ..CallContext::from(Caller::Script(Scope::Read))
         };
         let run = self.call_script(&script, Some(params), &context);
-        let answer = race(run, self.sleep(STRATEGY_TIMEOUT)).await?.ok()?;
+        let answer = race(run, self.service.sleep(STRATEGY_TIMEOUT))
+            .await?
+            .ok()?;
         roundel_wire::jsonrpc::tree::parse(answer.get())
     }
 
     /// Runs code and logs the run.
     pub(super) fn run_work(&self, work: Work, context: CallContext) -> BoxFuture<'static, Outcome> {
-        let service = self.clone();
+        let service = self.service.clone();
         Box::pin(async move {
             service
-                .without_permit(service.run_in_engine(work, context))
+                .without_permit(service.scripts().run_in_engine(work, context))
                 .await
         })
     }
 
     fn check_processor_time(&self, work: &Work, account: &str) -> Result<(), Failure> {
-        if lock(&self.scripts().budgets).may_run(self.now().time, account) {
+        if lock(&self.state.budgets).may_run(self.service.now().time, account) {
             return Ok(());
         }
         Err(Failure::new(
@@ -182,7 +185,7 @@ impl Service {
 
     /// Waits until a run may start. Other runs wait for as long as the turn is held.
     async fn admit_run(
-        &self,
+        self,
         work: &Work,
         context: &CallContext,
         account: &str,
@@ -199,13 +202,17 @@ impl Service {
             return Ok(None);
         }
         let bytes = work.code.len() + work.params.len();
-        let turn = self.scripts().turns.take(demand, context.source, bytes);
+        let turn = self.state.turns.take(demand, context.source, bytes);
         // The run in progress may be waiting for a device, which its time limit excludes.
-        let time_max = match self.catalog().is_some_and(|it| !it.devices.is_empty()) {
+        let time_max = match self
+            .service
+            .catalog()
+            .is_some_and(|it| !it.devices.is_empty())
+        {
             true => time_max.max(limit::SCRIPT_TIME_WAITED_MAX),
             false => time_max,
         };
-        let turn = race(turn, self.sleep(time_max + TURN_MARGIN)).await;
+        let turn = race(turn, self.service.sleep(time_max + TURN_MARGIN)).await;
         let turn = turn.flatten().ok_or_else(|| failure(&Fault::Busy, None))?;
         self.check_processor_time(work, account)?;
         // Earlier runs may have used the budget that was left when this one became due.
@@ -215,7 +222,7 @@ impl Service {
         Ok(Some(turn))
     }
 
-    async fn run_in_engine(&self, work: Work, context: CallContext) -> Outcome {
+    async fn run_in_engine(self, work: Work, context: CallContext) -> Outcome {
         let hops = context.next_hop()?;
         // Unauthenticated clients have a budget of their own, so that they cannot use up the
         // processor time of the owner's calls and timers.
@@ -235,10 +242,10 @@ impl Service {
         let turn = admitted.inspect_err(|failure| {
             // A client gets the failure in its response; for a rule it goes into the run log.
             if context.rule.is_some() && !context.will_retry() {
-                let log = &self.scripts().log;
+                let log = &self.state.log;
                 let why = (cause.clone(), via.clone());
                 log.record(
-                    self.now(),
+                    self.service.now(),
                     &work.name,
                     why,
                     RunStatus::Skipped,
@@ -246,8 +253,8 @@ impl Service {
                 );
             }
         })?;
-        let began = self.now();
-        let number = self.scripts().log.begin(began, &work.name, cause, via);
+        let began = self.service.now();
+        let number = self.state.log.begin(began, &work.name, cause, via);
         let event = match &context.event {
             Some(event) => event.json.clone(),
             None => call_event(&work.name),
@@ -268,28 +275,28 @@ impl Service {
             function: work.function,
             params: work.params,
             event,
-            me: self.shared.me.clone(),
+            me: self.service.shared.me.clone(),
             time_max,
             within: running.context.within,
         };
         let host = Arc::new(Host {
-            service: self.clone(),
+            service: self.service.clone(),
             running: running.clone(),
             _turn: turn,
         });
-        let catalog = self.catalog();
+        let catalog = self.service.catalog();
         let zone = catalog.as_ref().and_then(|catalog| catalog.zone.as_ref());
-        self.env().engine.set_zone(zone);
-        let guard = RunGuard(self, &running, began.time, time_max);
-        let job_result = self.env().engine.run(job, host).await;
+        self.service.env().engine.set_zone(zone);
+        let guard = RunGuard(self.service, &running, began.time, time_max);
+        let job_result = self.service.env().engine.run(job, host).await;
         std::mem::forget(guard);
         self.finish_run(&running, job_result)
     }
 
     fn finish_run(&self, running: &Running, job_result: JobResult) -> Outcome {
         let wrote = running.wrote.load(Ordering::Relaxed);
-        let now = self.now();
-        lock(&self.scripts().budgets).charge_cpu(now.time, &running.account, job_result.cpu);
+        let now = self.service.now();
+        lock(&self.state.budgets).charge_cpu(now.time, &running.account, job_result.cpu);
         let result = job_result.result.and_then(|text| {
             let reason = "the script engine returned invalid JSON; please report this".to_owned();
             RawValue::from_string(text).map_err(|_| Fault::Engine(reason))
@@ -301,12 +308,8 @@ impl Service {
             cpu: job_result.cpu,
             wrote,
         };
-        self.scripts().log.end(now, running.number, end);
+        self.state.log.end(now, running.number, end);
         result
-    }
-
-    pub fn now(&self) -> roundel_base::time::Now {
-        (self.env().entrance.now)()
     }
 }
 

@@ -39,7 +39,6 @@ methods! {
 }
 
 params! {
-    /// An S3 key to create.
     struct NewKey {
         /// "read" or "write"
         scope: String,
@@ -50,10 +49,7 @@ params! {
         /// true: lists from the only board left, until it restarts
         restore: bool,
     }
-}
 
-params! {
-    /// An S3 key.
     struct OfKey {
         /// text
         access_key: String,

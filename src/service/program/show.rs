@@ -95,7 +95,7 @@ async fn get_program(service: &Service, (): (), _: &CallContext) -> Outcome<Prog
                 .filter(|_| slot.shelf == Namespace::Named)
                 .map(duty),
             key: hex::encode(definition.author.key),
-            last: service.scripts().log.last(&slot.name),
+            last: service.scripts().state.log.last(&slot.name),
             version: version.to_string(),
         })?;
         let shown = displayed(definition);
@@ -178,7 +178,7 @@ fn duty(schedule: &ScheduleView) -> Duty {
         lacks_clock: schedule.lacks_clock,
         next_ms: schedule.next_ms,
         runs_on: schedule.runs_on.map(|id| id.to_string()),
-        skipped: schedule.skipped.into(),
-        waits_ms: schedule.waits_ms.into(),
+        skipped: schedule.skipped,
+        waits_ms: schedule.waits_ms,
     }
 }

@@ -4,20 +4,20 @@
 //! a route would never run and never fail, and a daily timer would be reported only after three
 //! days.
 
+use super::Scripts;
 use roundel_base::health::{Problem, Script};
 use roundel_base::program::{Kind, Namespace, Program};
 
 use super::catalog::{Alias, Route, Rule, read};
 use super::define::{Draft, RouteTarget};
-use crate::Service;
 use crate::journal::EVENTS;
 
-impl Service {
+impl Scripts<'_> {
     /// Returns a problem that lists the active definitions with undefined names, if there are any.
     pub(crate) fn names_unknown(&self) -> Option<Problem> {
-        let catalog = self.catalog()?;
+        let catalog = self.service.catalog()?;
         let unresolved = catalog.unresolved.get_or_init(|| {
-            let program = self.env().program.borrow().clone();
+            let program = self.service.env().program.borrow().clone();
             let unresolved = program.definitions().filter_map(|(slot, it, _)| {
                 Some((
                     slot.name.clone(),
@@ -31,7 +31,7 @@ impl Service {
 
     /// Returns a problem that lists the definitions whose names are taken, if there are any.
     pub(crate) fn names_taken(&self) -> Option<Problem> {
-        let names = super::name::taken_names(self);
+        let names = super::name::taken_names(self.service);
         (!names.is_empty()).then(|| Script::NamesTaken(names).into())
     }
 
@@ -39,11 +39,11 @@ impl Service {
     /// zone.
     pub(super) fn warning(&self, draft: &Draft) -> Option<String> {
         if matches!(draft.kind, Kind::Method | Kind::Alias)
-            && super::name::is_taken(self, &draft.slot.name)
+            && super::name::is_taken(self.service, &draft.slot.name)
         {
             return Some("this does not run, because a built-in method has its name".to_owned());
         }
-        let program = self.env().program.borrow().clone();
+        let program = self.service.env().program.borrow().clone();
         let zone_warning = super::schedule::warning(draft.kind, &draft.text, &program);
         let Some(name) = self.first_unresolved(&program, draft.kind, &draft.text) else {
             return zone_warning;
@@ -63,7 +63,7 @@ impl Service {
             found.is_some_and(|(it, _)| kinds.contains(&it.kind))
         };
         let uncallable = |name: String, kinds: &[Kind]| {
-            (self.table().find_spelt(&name).is_none() && !is(&name, kinds)).then_some(name)
+            (self.service.table().find_spelt(&name).is_none() && !is(&name, kinds)).then_some(name)
         };
         let name = match kind {
             Kind::Timer | Kind::Trigger => {
@@ -77,10 +77,14 @@ impl Service {
             Kind::Route => {
                 let Route { src, dest, .. } = read::<Route>(text).filter(|it| !it.paused)?;
                 // Routes follow a method by its canonical name, whichever name it was called by.
-                let source_exists = self.table().find(&src).is_some_and(|it| it.name == src)
+                let source_exists = self
+                    .service
+                    .table()
+                    .find(&src)
+                    .is_some_and(|it| it.name == src)
                     || is(&src, &[Kind::Method, Kind::Timer, Kind::Trigger])
                     || EVENTS.contains(&src.as_str());
-                let target = RouteTarget::parse(&dest, &self.env().cluster_name).ok()?;
+                let target = RouteTarget::parse(&dest, &self.service.env().cluster_name).ok()?;
                 match source_exists {
                     true => uncallable(target.method, &[Kind::Method, Kind::Alias]),
                     false => Some(src),

@@ -20,6 +20,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::Rpc;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, CallError, MemberView, Reply, Target};
 use roundel_base::endpoint::SocketAddr;
@@ -38,7 +39,7 @@ use crate::front::not_served;
 use crate::method::Outcome;
 use crate::program::params_of;
 use crate::quota::Source;
-use crate::{Failure, Service, race};
+use crate::{Failure, race};
 
 /// The largest forwarded request. It leaves room for the envelope in a frame.
 const FORWARD_BYTES_MAX: usize = limit::MESSAGE_BYTES_MAX - 1_024;
@@ -95,9 +96,9 @@ impl BoardOutcome {
     }
 }
 
-impl Service {
+impl Rpc<'_> {
     /// Runs a request on the boards that its destination names.
-    pub(crate) async fn dispatch(&self, request: &Request<'_>, context: &CallContext) -> Outcome {
+    pub(crate) async fn dispatch(self, request: &Request<'_>, context: &CallContext) -> Outcome {
         let is_forwarded = request.granted.is_some() || request.origin.is_some();
         if is_forwarded && !context.is_relayed {
             return Err(Failure::params(
@@ -107,7 +108,7 @@ impl Service {
         }
         match &request.dest {
             Dest::Here => self.run_here(request, context).await,
-            Dest::Node(id) if *id == self.env().id => self.run_here(request, context).await,
+            Dest::Node(id) if *id == self.service.env().id => self.run_here(request, context).await,
             // Boxed, so that the future of a request for this board stays small.
             Dest::Node(id) => Box::pin(self.forward_or_redirect(*id, request, context)).await,
             Dest::Random => Box::pin(self.run_on_random(request, context)).await,
@@ -117,7 +118,7 @@ impl Service {
             }
             Dest::All => Box::pin(self.run_on_all(request, context)).await,
             Dest::Site(name, boards) => {
-                let sites = self.site_links().ok_or_else(not_served)?;
+                let sites = self.service.site_links().ok_or_else(not_served)?;
                 sites.call((name, boards), request, context).await
             }
         }
@@ -125,15 +126,15 @@ impl Service {
 
     /// Runs a request of `bytes` bytes within the limits of its source.
     pub async fn run_charged(
-        &self,
+        self,
         (source, bytes): (Source, usize),
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
-        let service = self.charged(source, None, None);
+        let service = self.service.charged(source, None, None);
         service.retain_bytes(bytes);
         service.begin_work(false).await?;
-        service.run_on_boards(request, context).await
+        service.rpc().run_on_boards(request, context).await
     }
 
     /// As [`Service::dispatch`], boxed for recursive callers.
@@ -147,7 +148,7 @@ impl Service {
 
     /// Runs a request that has a `dest` or a quorum.
     pub(super) async fn run_on_other_boards(
-        &self,
+        self,
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
@@ -157,16 +158,23 @@ impl Service {
         let is_redirected =
             matches!(request.dest, Dest::Node(_)) && !request.forward && !request.is_for_several();
         let call = self
+            .service
+            .scripts()
             .waiting_call(request)
             .filter(|(call, _)| may_wait(call) && !is_redirected);
         let Some((call, is_exact)) = call else {
             return self.fan_out(request, context).await;
         };
         self.authorize_request(request, context.caller)?;
-        self.publication().check_call(context.caller, &call)?;
+        self.service
+            .publication()
+            .check_call(context.caller, &call)?;
         let Some(watch) = Watch::of(&call) else {
-            self.charge_copies(&call);
-            return self.run_waiting(self.fan_out(request, context)).await;
+            self.service.charge_copies(&call);
+            return self
+                .service
+                .run_waiting(self.fan_out(request, context))
+                .await;
         };
         // Every board sees the same changes. So the watch waits here, where its client is charged,
         // and the other boards are queried once there is a change to report.
@@ -175,7 +183,9 @@ impl Service {
             params["exact"] = true.into();
         }
         let text = params.to_string();
-        self.call_waiting(call, is_exact, context.caller).await?;
+        self.service
+            .call_waiting(call, is_exact, context.caller)
+            .await?;
         let params = Json::parse(&text).ok();
         let request = Request {
             params: params.map(params_of).unwrap_or_default(),
@@ -186,9 +196,9 @@ impl Service {
     }
 
     /// Runs a request on the boards that it names.
-    async fn fan_out(&self, request: &Request<'_>, context: &CallContext) -> Outcome {
+    async fn fan_out(self, request: &Request<'_>, context: &CallContext) -> Outcome {
         if request.is_for_several() || request.dest == Dest::All {
-            self.begin_heavy_work().await?;
+            self.service.begin_heavy_work().await?;
         }
         match request.is_for_several() {
             true => self.run_on_quorum(request, context).await,
@@ -197,9 +207,9 @@ impl Service {
     }
 
     /// Returns the first online board among the replicas of a key.
-    async fn first_online_replica(&self, key: &Key) -> Result<Id, Failure> {
+    async fn first_online_replica(self, key: &Key) -> Result<Id, Failure> {
         let lookup = Call::FindSuccessor(Some(Target::Key(key.clone())));
-        let Reply::Lookup { node, copies, .. } = self.board.call(lookup).await? else {
+        let Reply::Lookup { node, copies, .. } = self.service.board.call(lookup).await? else {
             return Err(CallError::Internal("the board found no replicas".into()).into());
         };
         let mut candidates = copies.iter().filter(|copy| copy.alive);
@@ -211,8 +221,8 @@ impl Service {
     }
 
     /// Runs a request on the given board, which may be this one.
-    async fn run_at(&self, id: Id, request: &Request<'_>, context: &CallContext) -> Outcome {
-        match id == self.env().id {
+    async fn run_at(self, id: Id, request: &Request<'_>, context: &CallContext) -> Outcome {
+        match id == self.service.env().id {
             true => self.run_here(request, context).await,
             false => self.forward(id, request, context).await,
         }
@@ -220,11 +230,11 @@ impl Service {
 
     /// Runs a request on as many boards as its quorum needs: the named board and its successors.
     pub(crate) async fn run_on_quorum(
-        &self,
+        self,
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
-        let overview = self.overview().await?;
+        let overview = self.service.overview().await?;
         let belongs = |member: &&MemberView| member.standing.belongs();
         let candidates = overview.members.iter().filter(belongs);
         let mut boards: Vec<(Id, bool)> =
@@ -232,10 +242,10 @@ impl Service {
         let first = match &request.dest {
             Dest::Node(id) => *id,
             Dest::Key(key) => self.first_online_replica(key).await?,
-            _ => self.env().id,
+            _ => self.service.env().id,
         };
-        if !boards.iter().any(|(id, _)| *id == self.env().id) {
-            boards.push((self.env().id, true));
+        if !boards.iter().any(|(id, _)| *id == self.service.env().id) {
+            boards.push((self.service.env().id, true));
         }
         boards.sort();
         let quorum = request.quorum.unwrap_or(boards.len() / 2 + 1);
@@ -258,7 +268,7 @@ impl Service {
     }
 
     /// Runs a request that another board forwarded.
-    pub(super) async fn dispatch_forwarded(&self, request: &Request<'_>) -> Outcome {
+    pub(super) async fn dispatch_forwarded(self, request: &Request<'_>) -> Outcome {
         self.refuse_secret(&request.method)?;
         match request.dest {
             Dest::Random | Dest::All | Dest::Key(_) => Err(Failure::new(
@@ -284,12 +294,12 @@ impl Service {
     }
 
     async fn forward_or_redirect(
-        &self,
+        self,
         id: Id,
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
-        let overview = self.overview().await?;
+        let overview = self.service.overview().await?;
         let members = &overview.members;
         let member = members
             .iter()
@@ -315,9 +325,9 @@ impl Service {
     }
 
     /// Looks up the address of a board outside the neighbourhood, in mode `partial`.
-    async fn locate_distant(&self, id: Id) -> Result<SocketAddr, Failure> {
+    async fn locate_distant(self, id: Id) -> Result<SocketAddr, Failure> {
         let lookup = Call::FindSuccessor(Some(Target::Id(id)));
-        match self.board.call(lookup).await? {
+        match self.service.board.call(lookup).await? {
             Reply::Lookup { node, .. } if node.id == id => {
                 node.endpoint.ok_or_else(|| board_offline(id))
             }
@@ -325,8 +335,8 @@ impl Service {
         }
     }
 
-    async fn run_on_random(&self, request: &Request<'_>, context: &CallContext) -> Outcome {
-        let overview = self.overview().await?;
+    async fn run_on_random(self, request: &Request<'_>, context: &CallContext) -> Outcome {
+        let overview = self.service.overview().await?;
         let alive: Vec<Id> = overview
             .members
             .iter()
@@ -336,20 +346,20 @@ impl Service {
         if alive.is_empty() {
             return self.run_here(request, context).await;
         }
-        let id = alive[self.rng().random_range(0..alive.len())];
+        let id = alive[self.service.rng().random_range(0..alive.len())];
         self.run_at(id, request, context).await
     }
 
-    async fn run_on_all(&self, request: &Request<'_>, context: &CallContext) -> Outcome {
-        let overview = self.overview().await?;
+    async fn run_on_all(self, request: &Request<'_>, context: &CallContext) -> Outcome {
+        let overview = self.service.overview().await?;
         let mut boards: Vec<(Id, bool)> = overview
             .members
             .iter()
             .filter(|member| member.standing.belongs())
             .map(|member: &MemberView| (member.id, member.alive))
             .collect();
-        if !boards.iter().any(|(id, _)| *id == self.env().id) {
-            boards.push((self.env().id, true));
+        if !boards.iter().any(|(id, _)| *id == self.service.env().id) {
+            boards.push((self.service.env().id, true));
             boards.sort();
         }
         let (entries, _) = self.run_on_each(&boards, request, context).await;
@@ -358,13 +368,13 @@ impl Service {
 
     /// Runs a request on each board. Returns one entry per board, and the number of successes.
     async fn run_on_each(
-        &self,
+        self,
         boards: &[(Id, bool)],
         request: &Request<'_>,
         context: &CallContext,
     ) -> (Vec<BoardResult>, usize) {
         let answers = boards.iter().map(|(id, alive)| async move {
-            match *alive || *id == self.env().id {
+            match *alive || *id == self.service.env().id {
                 true => self.run_at(*id, request, context).await,
                 false => Err(board_offline(*id)),
             }
@@ -389,10 +399,12 @@ impl Service {
     }
 
     /// Forwards a request to one other board, and waits for the response with a timeout.
-    async fn forward(&self, id: Id, request: &Request<'_>, context: &CallContext) -> Outcome {
+    async fn forward(self, id: Id, request: &Request<'_>, context: &CallContext) -> Outcome {
         self.authorize_request(request, context.caller)?;
         self.refuse_secret(&request.method)?;
-        self.check_forwardable(&request.method, context)?;
+        self.service
+            .scripts()
+            .check_forwardable(&request.method, context)?;
         let hops = request.hops.max(context.hops);
         if hops >= limit::FORWARD_HOPS_MAX {
             return Err(Failure::new(
@@ -415,7 +427,7 @@ impl Service {
             dest: Dest::Node(id),
             forward: true,
             hops: hops + 1,
-            granted: Some(self.granted_scope(context.caller)),
+            granted: Some(self.service.granted_scope(context.caller)),
             dry: context.dry.is_some(),
             ..Request::default()
         }
@@ -426,11 +438,11 @@ impl Service {
                 "the request is too large to forward; send it to that board directly",
             ));
         }
-        let call = self.board.call(Call::Relay {
+        let call = self.service.board.call(Call::Relay {
             dest: id,
             request: Bytes::from(text),
         });
-        match race(call, self.board.sleep(limit::RELAY_TIME_MAX)).await {
+        match race(call, self.service.board.sleep(limit::RELAY_TIME_MAX)).await {
             None => Err(board_offline(id)),
             Some(Err(CallError::UnknownNode(id))) => Err(unknown_board(id)),
             Some(Err(error)) => Err(error.into()),

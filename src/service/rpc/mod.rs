@@ -1,7 +1,7 @@
 //! Runs one JSON-RPC document, a request or a batch, and produces the response text.
 //!
 //! `run_message` → `run_request`, for each request → `run_on_boards`, which selects the boards
-//! (`destination`) → `run_here` → name resolution (`program`) → `run_method`.
+//! (`destination`) → `run_here` (`local`) → name resolution (`program`) → `run_method`.
 //!
 //! The requests of a batch run sequentially, so that a get sees the put before it. Each is
 //! authorised separately: one that the caller may not make is refused, and the rest of the batch
@@ -14,40 +14,86 @@
 //! Source: JSON-RPC 2.0 §4 to §6.
 
 mod destination;
+mod local;
 mod response;
-pub(crate) mod retry;
+mod retry;
 
 use std::borrow::Cow;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
-use roundel_base::access::{Access, Caller, Scope};
+use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{CallError, WriteOutcome};
 use roundel_base::limit;
 use roundel_base::sync::lock;
+use roundel_proto::clock::lamport::Lamport;
+use roundel_proto::clock::vector::Vector;
 use roundel_script::BoxFuture;
 use roundel_security::rnd1::{Party, body_digest};
-use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Params, Request};
+use roundel_wire::jsonrpc::{
+    BOARDS_MAX, Code, Dest, Invalid, Json, Message, Params, Request, Stamps,
+};
 
 use super::call::{Denial, check_secret};
 use super::context::CallContext;
-use super::method::{Args, Method, Outcome, parse_message};
+use super::method::{Outcome, parse_message};
 use super::principal::Principal;
 use super::{Failure, Service};
+use crate::Environment;
 use crate::method::merge::ADD_COUNT;
-use crate::method::{Argument, Domain, Effect};
 use response::{Completed, emit};
 
 pub(crate) use response::{Dialect, RpcResponse};
 
-impl Service {
+/// The clocks that requests carry, and the responses that a retry may get again.
+pub(crate) struct RpcState {
+    clock: Mutex<Lamport>,
+    /// `None` if the vector clock is disabled.
+    vector: Option<Mutex<Vector>>,
+    retries: Mutex<retry::RetryCache>,
+}
+
+impl RpcState {
+    pub(crate) fn new(env: &Environment) -> Self {
+        let vector = || Mutex::new(Vector::new(env.id, env.boot, BOARDS_MAX));
+        RpcState {
+            clock: Mutex::default(),
+            vector: env.has_vector_clock.then(vector),
+            retries: Mutex::default(),
+        }
+    }
+}
+
+/// The part of a service that runs JSON-RPC requests.
+#[derive(Clone, Copy)]
+pub struct Rpc<'a> {
+    service: &'a Service,
+    state: &'a RpcState,
+}
+
+impl Rpc<'_> {
+    /// Locks the Lamport clock. Poisoning is ignored, since a panic elsewhere leaves it valid.
+    pub(crate) fn clock(&self) -> MutexGuard<'_, Lamport> {
+        lock(&self.state.clock)
+    }
+
+    pub(crate) fn vector(&self) -> Option<MutexGuard<'_, Vector>> {
+        let vector = self.state.vector.as_ref()?;
+        Some(lock(vector))
+    }
+
+    /// Advances the vector clock for a local event and returns its value, if it is enabled.
+    pub(crate) fn tick_vector(&self) -> Option<Stamps> {
+        self.vector().map(|mut vector| vector.tick().clone())
+    }
+
     /// Handles a client's document. `is_confidential` means that nobody on the LAN can read the
     /// connection.
     pub(super) async fn handle_rpc(
-        &self,
+        self,
         body: &[u8],
         principal: &Principal,
         is_confidential: bool,
@@ -63,7 +109,8 @@ impl Service {
         if !is_confidential && let Err(failure) = self.refuse_secrets(&message) {
             return self.refuse_message(&message, &failure, dialect);
         }
-        self.retain_bytes(requests(&message).iter().flatten().map(parsed_bytes).sum());
+        self.service
+            .retain_bytes(requests(&message).iter().flatten().map(parsed_bytes).sum());
         let client = &principal.into();
         let seal = principal.seal.as_ref();
         match seal.and_then(|seal| Some((seal.session(), self.write_ids(&message)?))) {
@@ -75,7 +122,7 @@ impl Service {
     /// Runs a signed document that modifies something, or returns the response to its first
     /// attempt. `key` holds its session and the ids of its modifying requests.
     async fn run_once(
-        &self,
+        self,
         key: (Party, String),
         body: &[u8],
         message: Message<'_>,
@@ -83,8 +130,8 @@ impl Service {
         dialect: Dialect,
     ) -> RpcResponse {
         let pending = {
-            let now = (self.env().entrance.now)().time;
-            let mut retries = lock(&self.shared.retries);
+            let now = (self.service.env().entrance.now)().time;
+            let mut retries = lock(&self.state.retries);
             retries.answer(now, key.clone(), body_digest(body))
         };
         let run = || async {
@@ -98,7 +145,7 @@ impl Service {
         let response = pending.response.get_or_init(run).await.clone();
         let bytes = response.text.as_ref().map_or(0, String::len);
         if bytes > limit::RETRY_BYTES_MAX {
-            lock(&self.shared.retries).drop_response(&key);
+            lock(&self.state.retries).drop_response(&key);
         }
         response
     }
@@ -109,7 +156,7 @@ impl Service {
         let Ok(Message::Single(Ok(request))) = Message::parse(body) else {
             return false;
         };
-        let callee = self.resolve(&request.method);
+        let callee = self.service.scripts().resolve(&request.method);
         let is_read = callee.is_some_and(|callee| callee.allows_get());
         request.id.is_some() && is_plain(&request) && is_read
     }
@@ -136,7 +183,8 @@ impl Service {
     /// Checks that a document can run a second time without counting twice.
     fn check_repeatable(&self, message: &Message<'_>) -> Result<(), Failure> {
         let requests = requests(message).iter().flatten();
-        let mut methods = requests.filter_map(|it| self.resolve(&it.method)?.built_in());
+        let mut methods =
+            requests.filter_map(|it| self.service.scripts().resolve(&it.method)?.built_in());
         if !methods.any(|method| method.name == ADD_COUNT) {
             return Ok(());
         }
@@ -161,7 +209,7 @@ impl Service {
     /// # Errors
     /// -32002 with the next step.
     pub fn refuse_secret(&self, method: &str) -> Result<(), Failure> {
-        match self.resolve(method) {
+        match self.service.scripts().resolve(method) {
             Some(callee) => Ok(check_secret(&callee)?),
             None => Ok(()),
         }
@@ -171,7 +219,7 @@ impl Service {
     fn write_ids(&self, message: &Message<'_>) -> Option<String> {
         let mut ids = String::new();
         for request in requests(message).iter().flatten() {
-            let callee = self.resolve(&request.method);
+            let callee = self.service.scripts().resolve(&request.method);
             if callee.is_some_and(|callee| callee.scope() > Scope::Read) {
                 ids.push_str(request.id?.text());
                 ids.push(',');
@@ -182,7 +230,7 @@ impl Service {
 
     /// Runs the request or batch of a document, and encodes the response.
     async fn run_message(
-        &self,
+        self,
         message: Message<'_>,
         client: &CallContext,
         dialect: Dialect,
@@ -213,44 +261,6 @@ impl Service {
         }
     }
 
-    /// Handles a request that another board of the ring forwarded. Returns `None` for a
-    /// notification.
-    ///
-    /// The driver calls this when a forwarded call arrives on a link, never for a client's bytes.
-    pub fn handle_relayed(&self, request: Bytes) -> BoxFuture<'_, Option<Bytes>> {
-        Box::pin(async move {
-            if let Some(answer) = self
-                .front_ends()
-                .iter()
-                .find_map(|front_end| front_end.answer_board(self, &request))
-            {
-                return Some(answer);
-            }
-            if let Some(answer) = self.failover().answer(&request) {
-                return Some(answer);
-            }
-            if let Some(answer) = self.health().answer(&request).await {
-                return Some(answer);
-            }
-            if let Some(answer) = self.ownership().answer(&request).await {
-                return Some(answer);
-            }
-            if let Some(answer) = self.notifier().answer(&request).await {
-                return Some(answer);
-            }
-            let service = self.charged_as_forwarded(request.len());
-            let done = match parse_message(&request) {
-                Ok(Message::Single(request)) => service.run_forwarded_request(request).await,
-                Ok(Message::Batch(_)) => {
-                    let reason = "a batch cannot be relayed; send its requests one by one";
-                    return Some(self.refusal(Code::InvalidRequest, reason));
-                }
-                Err(fault) => return Some(self.refusal(fault.code(), &fault.to_string())),
-            };
-            done.text(Dialect::Extended).map(Bytes::from)
-        })
-    }
-
     fn refusal(&self, code: Code, reason: &str) -> Bytes {
         let failure = Failure::new(code, reason);
         emit(Json::NULL, Some(self.clock().now()), None, Err(&failure)).into()
@@ -258,29 +268,30 @@ impl Service {
 
     /// Runs a batch in order. Returns `None` if it holds only notifications.
     async fn run_batch(
-        &self,
+        self,
         requests: Vec<Result<Request<'_>, Invalid<'_>>>,
         client: &CallContext,
         dialect: Dialect,
     ) -> Option<String> {
         let mut out = String::from("[");
         let mut previous_result = None::<Box<RawValue>>;
-        let (generation, kid) = (self.generation(), self.keys().newest_kid());
+        let (generation, kid) = (self.service.generation(), self.service.keys().newest_kid());
         for request in requests {
-            let limited = (self.keys().newest_kid() != kid).then(|| client.with_replaced_key(kid));
+            let limited =
+                (self.service.keys().newest_kid() != kid).then(|| client.with_replaced_key(kid));
             let client = limited.as_ref().unwrap_or(client);
             let done = if out.len() > limit::ANSWERS_BYTES_MAX {
                 let reason = "this request was not run because the batch's response is full; \
                               send fewer requests at a time";
                 self.skip_request(request, Failure::new(Code::TooLarge, reason))
-            } else if let Err(failure) = self.check_generation(generation) {
+            } else if let Err(failure) = self.service.check_generation(generation) {
                 self.skip_request(request, failure)
             } else {
                 self.run_request(request, client, previous_result.as_deref())
                     .await
             };
             previous_result = done.outcome.as_ref().ok().cloned();
-            self.retain_bytes(
+            self.service.retain_bytes(
                 previous_result
                     .as_ref()
                     .map_or(0, |result| result.get().len()),
@@ -290,7 +301,7 @@ impl Service {
                     out.push(',');
                 }
                 out.push_str(&text);
-                self.retain_bytes(text.len());
+                self.service.retain_bytes(text.len());
             }
         }
         out.push(']');
@@ -318,7 +329,7 @@ impl Service {
     /// Runs one client request. `previous_result` is the result of the request before it in its
     /// batch.
     async fn run_request<'a>(
-        &self,
+        self,
         request: Result<Request<'a>, Invalid<'a>>,
         client: &CallContext,
         previous_result: Option<&RawValue>,
@@ -327,7 +338,7 @@ impl Service {
             Ok(request) => request,
             Err(invalid) => return self.answer_invalid(invalid),
         };
-        if request.vts.is_some() && self.shared.vector.is_none() {
+        if request.vts.is_some() && self.state.vector.is_none() {
             let reason =
                 "vector clocks are off on this board; leave vts out, or set clock = \"vector\"";
             return self.finish(&request, Err(Failure::params(reason)));
@@ -341,11 +352,17 @@ impl Service {
             dry: request.dry.then(Arc::default),
             ..client.clone()
         };
-        self.raise_request_event("message_received", client).await;
+        self.service
+            .scripts()
+            .raise_request_event("message_received", client)
+            .await;
         let mut outcome = self
             .run_conditional(&request, previous_result, &context)
             .await;
-        self.raise_request_event("message_executed", client).await;
+        self.service
+            .scripts()
+            .raise_request_event("message_executed", client)
+            .await;
         if let (Ok(result), Some(dry)) = (&outcome, &context.dry) {
             outcome = dry.wrap(result);
         }
@@ -354,7 +371,7 @@ impl Service {
 
     /// Runs a request if its condition is met.
     async fn run_conditional(
-        &self,
+        self,
         request: &Request<'_>,
         previous_result: Option<&RawValue>,
         context: &CallContext,
@@ -362,11 +379,14 @@ impl Service {
         let mut limited = None;
         if let Some(condition) = &request.cond {
             let params = request.params_text;
-            let (generation, kid) = (self.generation(), self.keys().newest_kid());
-            let met = self.check_condition(condition, params, previous_result, context);
+            let (generation, kid) = (self.service.generation(), self.service.keys().newest_kid());
+            let met =
+                self.service
+                    .scripts()
+                    .check_condition(condition, params, previous_result, context);
             Box::pin(met).await?;
-            self.check_generation(generation)?;
-            if self.keys().newest_kid() != kid {
+            self.service.check_generation(generation)?;
+            if self.service.keys().newest_kid() != kid {
                 limited = Some(Box::new(context.with_replaced_key(kid)));
             }
         }
@@ -376,7 +396,7 @@ impl Service {
 
     /// Runs a request on the boards that its `dest` and `quorum` select.
     pub(super) async fn run_on_boards(
-        &self,
+        self,
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
@@ -388,7 +408,7 @@ impl Service {
 
     /// Runs one request that another board forwarded.
     async fn run_forwarded_request<'a>(
-        &self,
+        self,
         request: Result<Request<'a>, Invalid<'a>>,
     ) -> Completed<'a> {
         let request = match request {
@@ -432,98 +452,6 @@ impl Service {
             outcome,
         }
     }
-
-    /// Checks that a request may run, here or on the board to which it is forwarded. A method that
-    /// is unknown here is authorised by the board that knows it.
-    ///
-    /// # Errors
-    /// -32002 with the next step.
-    pub(super) fn authorize_request(
-        &self,
-        request: &Request<'_>,
-        caller: Caller,
-    ) -> Result<(), Failure> {
-        match self.resolve(&request.method) {
-            Some(callee) => Ok(self.authorize(caller, callee.scope())?),
-            None => Ok(()),
-        }
-    }
-
-    /// Runs a request on this board, if its caller is authorised.
-    pub(super) async fn run_here(&self, request: &Request<'_>, context: &CallContext) -> Outcome {
-        let Some(callee) = self.resolve(&request.method) else {
-            return Err(self.unknown_method(&request.method));
-        };
-        let run = || self.call_name(&callee, request, context);
-        self.run_authorized(&callee, context, run).await
-    }
-
-    /// Binds the parameters and runs the method.
-    pub(super) async fn run_method(
-        &self,
-        method: &'static Method,
-        request: &Request<'_>,
-        context: &CallContext,
-    ) -> Outcome {
-        let args = Args::bind(method, request)?;
-        // Any request can be a dry run, and a method may also have a parameter for it.
-        let has_dry = || args.get("dry").and_then(|it| it.as_bool()) == Some(true);
-        let is_dry = context.dry.is_some() || (method.scope == Scope::Admin && has_dry());
-        let run = || self.run_owned(method, &args, context);
-        let changes =
-            (method.effect == Effect::ReplacesKey && !is_dry).then_some(&context.key_changes);
-        changes.inspect(|it| it.note_start());
-        let outcome = self.run_audited(method, context, is_dry, run).await;
-        changes.inspect(|it| it.note_end());
-        outcome
-    }
-
-    /// Runs a method under the rules of its domain and of ownership.
-    async fn run_owned(
-        &self,
-        method: &'static Method,
-        args: &Args<'_>,
-        context: &CallContext,
-    ) -> Outcome {
-        if method.domain == Domain::Files
-            && method.scope > Scope::Read
-            && let Some(bucket) = Argument::read("bucket", args.get("bucket"))?
-        {
-            self.check_bucket_reach(context.caller, &bucket)?;
-        }
-        let run = || (method.start)(self, method, args, context);
-        match method.domain != Domain::Board
-            && method.changes()
-            && self.keys().access != Access::Keyed
-        {
-            true => Box::pin(self.ownership().run_confirming(context, run)).await,
-            false => run().await,
-        }
-    }
-
-    fn unknown_method(&self, name: &str) -> Failure {
-        let shown: String = name.chars().take(64).collect();
-        if self.is_defined(name) {
-            let reason =
-                format!("'{shown}' is paused; resume it with `roundel script resume {shown}`");
-            return Failure::new(Code::MethodNotFound, reason);
-        }
-        let hint = match self.nearest(name) {
-            // Round's methods that are deliberately not implemented.
-            _ if name == "exec" => {
-                "boards do not run shell commands; post_job runs JavaScript".to_owned()
-            }
-            _ if name == "add_node" => {
-                "start a board with `roundel run`; it joins by itself".to_owned()
-            }
-            Some(known) => format!("did you mean '{known}'?"),
-            None => "docs/reference/methods.md lists the methods".to_owned(),
-        };
-        Failure::new(
-            Code::MethodNotFound,
-            format!("no method '{shown}' is known; {hint}"),
-        )
-    }
 }
 
 /// Returns whether a request has no condition, and is for this board alone.
@@ -556,4 +484,52 @@ fn parsed_bytes(request: &Request<'_>) -> usize {
         Params::None | Params::Bare(_) => 0,
     };
     size_of_val(request) + params
+}
+
+impl Service {
+    /// Returns the part that runs JSON-RPC requests.
+    pub fn rpc(&self) -> Rpc<'_> {
+        Rpc {
+            service: self,
+            state: &self.shared.rpc,
+        }
+    }
+
+    /// Handles a request that another board of the ring forwarded. Returns `None` for a
+    /// notification.
+    ///
+    /// The driver calls this when a forwarded call arrives on a link, never for a client's bytes.
+    pub fn handle_relayed(&self, request: Bytes) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(async move {
+            if let Some(answer) = self
+                .front_ends()
+                .iter()
+                .find_map(|front_end| front_end.answer_board(self, &request))
+            {
+                return Some(answer);
+            }
+            if let Some(answer) = self.failover().answer(&request) {
+                return Some(answer);
+            }
+            if let Some(answer) = self.health().answer(&request).await {
+                return Some(answer);
+            }
+            if let Some(answer) = self.ownership().answer(&request).await {
+                return Some(answer);
+            }
+            if let Some(answer) = self.notifier().answer(&request).await {
+                return Some(answer);
+            }
+            let service = self.charged_as_forwarded(request.len());
+            let done = match parse_message(&request) {
+                Ok(Message::Single(request)) => service.rpc().run_forwarded_request(request).await,
+                Ok(Message::Batch(_)) => {
+                    let reason = "a batch cannot be relayed; send its requests one by one";
+                    return Some(self.rpc().refusal(Code::InvalidRequest, reason));
+                }
+                Err(fault) => return Some(self.rpc().refusal(fault.code(), &fault.to_string())),
+            };
+            done.text(Dialect::Extended).map(Bytes::from)
+        })
+    }
 }

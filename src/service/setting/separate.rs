@@ -43,7 +43,6 @@ methods! {
 }
 
 params! {
-    /// The direction of the change.
     struct KeepApart {
         /// true reports all other rings again
         undo: bool,

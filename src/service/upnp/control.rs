@@ -142,7 +142,7 @@ impl Service {
         let outcome = match Message::parse(document.as_bytes()) {
             Ok(Message::Single(Ok(request))) => {
                 self.check_rights(&request, caller)?;
-                self.run_here(&request, &caller.into()).await
+                self.rpc().run_here(&request, &caller.into()).await
             }
             // Only the nesting depth has not been validated yet.
             _ => {
@@ -162,7 +162,7 @@ impl Service {
     /// Refuses a request that would change something, unless the caller may and `soap_writes` is
     /// set. A control point cannot present a key, so the reason names what its user can do.
     fn check_rights(&self, request: &RpcRequest<'_>, caller: Caller) -> Result<(), UpnpError> {
-        let callee = self.resolve(&request.method);
+        let callee = self.scripts().resolve(&request.method);
         let needed = callee.map_or(Scope::Read, |callee| callee.scope());
         let reason = match caller {
             _ if needed == Scope::Read => return Ok(()),

@@ -45,7 +45,7 @@ fn read(overview: &Overview, problems: &[Problem]) -> (Value, Vec<(Alert, Option
         (board("attic"), None),
         (board("shed"), Some("Pi 2: Dr. Shed".to_owned())),
     ];
-    (report.to_json(), report.news(&labels))
+    (serde_json::json!(report.view()), report.news(&labels))
 }
 
 fn alerts(health: &Value) -> &[Value] {

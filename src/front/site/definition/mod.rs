@@ -19,7 +19,6 @@ use roundel_base::site::{RATE_KIB_DEFAULT, Share, SiteName};
 use roundel_offsite::ContentId;
 use roundel_service::Failure;
 use roundel_service::front::site::Membership;
-use roundel_service::method::result::texts;
 use roundel_service::program::slot;
 
 use crate::wire::{Address, Origin, When};

@@ -1,5 +1,6 @@
 //! Describes a whole ring's copy: each part, its encryption, and what its restore lacks.
 
+use crate::result::CopyRow;
 use roundel_base::health::sentences;
 use roundel_base::site::Share;
 use roundel_base::text::counted;

@@ -35,17 +35,13 @@ methods! {
 }
 
 params! {
-    /// The buckets to report.
     struct GetHistory {
         /// a bucket's name; all by default
         bucket: Option<BucketName>,
         /// a time to interpret, as for as_of
         time: Option<Moment>,
     }
-}
 
-params! {
-    /// New settings, or the answer to a warning.
     struct SetHistory {
         /// a bucket's name
         bucket: Option<BucketName>,
@@ -66,10 +62,7 @@ params! {
         /// true: no more warnings like this one; false: all again
         normal: Option<bool>,
     }
-}
 
-params! {
-    /// A page of versions.
     struct ListVersions {
         /// a bucket's name
         bucket: BucketName,
@@ -233,10 +226,10 @@ async fn get_history(
             before_ms: it.before_ms,
             by: histories.describe_authors(history, &history.authors_in(*hour_ms), caller),
             hour_ms: *hour_ms,
-            removed: it.removed.into(),
-            replaced: it.replaced.into(),
+            removed: it.removed,
+            replaced: it.replaced,
             text: histories.local_time(it.before_ms.unwrap_or(*hour_ms)),
-            written: it.written.into(),
+            written: it.written,
         })
     });
     Ok(HistoryView {
@@ -369,13 +362,13 @@ impl Histories<'_> {
             by: self.describe_authors(history, &history.authors_of(it.time_ms), caller),
             bytes: it.bytes,
             end_ms: it.end_ms.into(),
-            files: it.files.into(),
+            files: it.files,
             text: self.local_time(it.time_ms),
             time_ms: it.time_ms,
         }));
         let normal = Vec::from_iter(history.normal().iter().map(|it| NormalChange {
             by: self.describe_authors(history, &[it.author], caller),
-            files_max: it.files_max().into(),
+            files_max: it.files_max(),
         }));
         let (numbered, numbered_bytes) = history.numbered();
         let versioning = match history.versioning.unwrap_or_default() {

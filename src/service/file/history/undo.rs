@@ -31,7 +31,6 @@ methods! {
 }
 
 params! {
-    /// One step of an undo.
     struct UndoObjects {
         /// a bucket's name
         bucket: BucketName,
@@ -52,10 +51,7 @@ params! {
         /// authors' ids or names with commas, or "all"; by default those of the warning
         by: Option<String>,
     }
-}
 
-params! {
-    /// One step of a purge.
     struct PurgeHistory {
         /// a bucket's name
         bucket: BucketName,

@@ -80,7 +80,10 @@ impl Histories<'_> {
             }
             let events = std::mem::take(&mut *lock(&state.events));
             for text in events {
-                self.service.raise_text_event("history", &text).await;
+                self.service
+                    .scripts()
+                    .raise_text_event("history", &text)
+                    .await;
             }
         }
     }

@@ -38,7 +38,6 @@ impl Argument for DefinitionName {
 }
 
 params! {
-    /// A method in JavaScript.
     pub(crate) struct NewMethod {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,
@@ -63,10 +62,7 @@ params! {
         /// true: keep the definition but do not run it
         paused: bool,
     }
-}
 
-params! {
-    /// A timer.
     pub(crate) struct NewTimer {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,
@@ -93,10 +89,7 @@ params! {
         /// with at: days like "mon-fri" or ["sat", "sun"]
         weekdays: Raw,
     }
-}
 
-params! {
-    /// A trigger.
     pub(crate) struct NewTrigger {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,
@@ -125,10 +118,7 @@ params! {
         /// a bucket: watch its files instead of keys
         bucket: Option<BucketName>,
     }
-}
 
-params! {
-    /// A route.
     pub(crate) struct NewRoute {
         /// a method, timer, trigger or event
         src: String,
@@ -145,10 +135,7 @@ params! {
         /// true: keep the definition but do not run it
         paused: bool,
     }
-}
 
-params! {
-    /// An alias.
     pub(crate) struct NewAlias {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,
@@ -159,10 +146,7 @@ params! {
         /// true: keep the definition but do not run it
         paused: bool,
     }
-}
 
-params! {
-    /// A device.
     pub(crate) struct NewDevice {
         /// 1 to 64 letters, digits, '-' and '_'
         name: DefinitionName,

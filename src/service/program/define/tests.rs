@@ -1,7 +1,6 @@
 //! Tests of which definitions are accepted and which are refused.
 
 use super::*;
-use crate::method::Table;
 use roundel_wire::jsonrpc::Json;
 
 fn define(kind: Kind, params: &str) -> Result<Draft, Failure> {

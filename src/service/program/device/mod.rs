@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 
+use crate::program::Scripts;
 use roundel_base::access::Scope;
 use roundel_base::limit;
 use roundel_base::sync::lock;
@@ -23,9 +24,9 @@ use roundel_wire::jsonrpc::Json;
 
 use super::catalog::Device;
 use super::running::Running;
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::Outcome;
-use crate::{Failure, Service};
 
 pub(super) use call::is_device_call;
 pub use call::{Action, DeviceCall, Exchange};
@@ -137,7 +138,7 @@ impl Device {
     }
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Handles a run's call to a device. Returns `None` if the call is for something else.
     pub(super) fn call_device<'a>(
         &'a self,
@@ -150,7 +151,7 @@ impl Service {
         Some(Box::pin(async move {
             let call = DeviceCall::read(script_call)?;
             let name = call.device();
-            let catalog = self.catalog().unwrap_or_default();
+            let catalog = self.service.catalog().unwrap_or_default();
             let Some(device) = catalog.devices.get(name).cloned() else {
                 let known: Vec<&str> = catalog.devices.keys().map(AsRef::as_ref).collect();
                 let known = match known.is_empty() {
@@ -169,7 +170,7 @@ impl Service {
                 let refuse = |why| Failure::params(format!("device '{name}': {why}"));
                 exchange.request(&device).map_err(refuse)?;
             }
-            if self.granted_scope(running.rights) == Scope::Read && !call.is_read_only() {
+            if self.service.granted_scope(running.rights) == Scope::Read && !call.is_read_only() {
                 return Err(Failure::params(
                     "this run is read-only and cannot change a device; define its method with \
                      grant = \"write\"",
@@ -193,13 +194,13 @@ impl Service {
                     .map_err(|error| Failure::params(error.to_string()));
             }
             let account = format!("{} devices", running.account);
-            if !lock(&self.scripts().budgets).try_charge_write(self.now().time, &account) {
+            if !lock(&self.state.budgets).try_charge_write(self.service.now().time, &account) {
                 return Err(Failure::params(
                     "a definition may send at most 60 requests a minute to devices; send fewer",
                 ));
             }
             let device = self.pinned(device, running.context.dry.is_some()).await?;
-            secrets.redact(self.env().devices.speak(device, call).await)
+            secrets.redact(self.service.env().devices.speak(device, call).await)
         }))
     }
 }

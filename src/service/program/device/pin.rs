@@ -7,13 +7,14 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crate::program::Scripts;
 use roundel_base::call::Call;
 use roundel_base::program::{Definition, Kind, Namespace};
 
 use super::secret::secret_headers;
+use crate::Failure;
 use crate::program::catalog::{Device, read};
 use crate::program::define::{Draft, slot};
-use crate::{Failure, Service};
 
 /// Returns the USN of a device that needs a pinned address and has none.
 fn unpinned(device: &Device) -> Option<String> {
@@ -29,10 +30,10 @@ fn with_address(device: &Device, address: Option<IpAddr>) -> Device {
     }
 }
 
-impl Service {
+impl Scripts<'_> {
     /// Adds the address to new device definitions. A device that is not found keeps its old
     /// address.
-    pub(in crate::program) async fn pin_devices(&self, draft: &mut [Draft]) {
+    pub(in crate::program) async fn pin_devices(self, draft: &mut [Draft]) {
         let devices = draft.iter_mut().filter(|it| it.kind == Kind::Device);
         let devices = devices.filter_map(|draft| {
             let device: Device = read(&draft.text)?;
@@ -42,7 +43,7 @@ impl Service {
         if usns.is_empty() {
             return;
         }
-        let found = self.env().devices.locate(usns).await;
+        let found = self.service.env().devices.locate(usns).await;
         for ((draft, device), found) in devices.into_iter().zip(found) {
             let stored = self.stored_device(&device.name).map(|(_, it)| it);
             let old = stored.filter(|it| it.usn == device.usn);
@@ -58,14 +59,14 @@ impl Service {
     /// # Errors
     /// -32003 unless exactly one host announces it.
     pub(super) async fn pinned(
-        &self,
+        self,
         device: Arc<Device>,
         is_dry: bool,
     ) -> Result<Arc<Device>, Failure> {
         let Some(usn) = unpinned(&device) else {
             return Ok(device);
         };
-        let Some(found) = self.env().devices.locate(vec![usn]).await.pop() else {
+        let Some(found) = self.service.env().devices.locate(vec![usn]).await.pop() else {
             return Ok(device);
         };
         let address = found.map_err(|it| it.about(&format!("device '{}'", device.name)))?;
@@ -79,13 +80,13 @@ impl Service {
             let definition = Some(Definition { text, ..definition });
             let change = vec![(slot(Kind::Device, &device.name), definition)];
             // If the ring accepts no definitions now, the next request tries again.
-            let _ = self.board.call(Call::Define(change)).await;
+            let _ = self.service.board.call(Call::Define(change)).await;
         }
         Ok(Arc::new(pinned))
     }
 
     fn stored_device(&self, name: &str) -> Option<(Definition, Device)> {
-        let program = self.env().program.borrow().clone();
+        let program = self.service.env().program.borrow().clone();
         let (definition, _) = program.get(Namespace::Device, name)?;
         Some((definition.clone(), read(&definition.text)?))
     }
