@@ -36,7 +36,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 55] = [
+const PAGES: [(&str, &str); 54] = [
     ("README.md", include_str!("../../README.md")),
     ("CHANGELOG.md", include_str!("../../CHANGELOG.md")),
     page!("readme"),
@@ -56,7 +56,6 @@ const PAGES: [(&str, &str); 55] = [
     page!("starting/play-media"),
     page!("developing/json-rpc"),
     page!("reference/methods"),
-    page!("reference/method-examples"),
     page!("developing/http"),
     page!("starting/store-files"),
     page!("starting/undo-mistakes"),
@@ -346,7 +345,7 @@ fn manual_commands_produce_documented_output() {
 
 #[test]
 fn manual_lists_every_method_with_curl_example() {
-    let curls = steps(page("docs/reference/method-examples.md")).into_iter();
+    let curls = steps(page("docs/reference/methods.md")).into_iter();
     let curls: Vec<Step> = curls.filter(|it| it.command.starts_with("curl ")).collect();
     for method in roundel::node::method_table().methods() {
         let named = format!("\"method\":\"{}\"", method.name);
@@ -365,12 +364,33 @@ fn manual_lists_every_method_with_curl_example() {
     }
 }
 
-/// With `ROUNDEL_BLESS=1`, the test writes the table.
+/// Returns the page with a table before each block of examples: the methods that it is the first to
+/// call.
+fn with_tables(text: &str) -> String {
+    const HEAD: &str =
+        "| Method | Scope | Parameters | Result | What it does |\n|---|---|---|---|---|\n";
+    let mut unlisted = roundel::node::method_table().methods().to_vec();
+    let paragraphs = text.split("\n\n").filter(|it| !it.starts_with(HEAD));
+    let paragraphs = paragraphs.map(|paragraph| {
+        let is_called = |name| paragraph.contains(&format!("\"method\":\"{name}\""));
+        let called = unlisted.extract_if(.., |it| {
+            paragraph.starts_with("```sh") && is_called(it.name)
+        });
+        match String::from_iter(called.map(|it| it.markdown() + "\n")) {
+            rows if rows.is_empty() => paragraph.to_owned(),
+            rows => format!("{HEAD}{rows}\n{paragraph}"),
+        }
+    });
+    let text = Vec::from_iter(paragraphs).join("\n\n");
+    assert_eq!(Vec::from_iter(unlisted.iter().map(|it| it.name)), [""; 0]);
+    text
+}
+
+/// With `ROUNDEL_BLESS=1`, the test writes the tables.
 #[test]
-fn reference_has_the_table_of_methods() {
+fn reference_has_the_tables_of_methods() {
     let name = "docs/reference/methods.md";
-    let (introduction, _) = page(name).split_once("| Method |").unwrap();
-    let expected = introduction.to_owned() + &roundel::node::method_table().markdown();
+    let expected = with_tables(page(name));
     if std::env::var_os("ROUNDEL_BLESS").is_some() {
         return fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join(name), expected).unwrap();
     }

@@ -294,7 +294,7 @@ fn remedy_for(code: i64, data: &Value) -> (Kind, String) {
         ),
         CODE_INVALID_PARAMS | CODE_INVALID_REQUEST | CODE_BAD_DESTINATION => (
             Kind::Failed,
-            "correct the request; docs/reference/method-examples.md shows a call of every method",
+            "correct the request; docs/reference/methods.md shows a call of every method",
         ),
         CODE_MOVED => (
             Kind::Failed,
