@@ -45,6 +45,7 @@ mod script;
 mod script_limit;
 mod site;
 mod start;
+mod starved_script;
 mod stop;
 mod strong;
 mod tls;
