@@ -71,6 +71,7 @@ params! {
 
 /// The result of `found_council`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
 pub struct Founded {
     pub id: String,
     pub name: String,

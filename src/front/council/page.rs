@@ -102,6 +102,7 @@ pub struct EntryView {
 pub struct Listing {
     pub items: Vec<EntryView>,
     pub next: Option<String>,
+    #[serde(default)]
     pub height: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,

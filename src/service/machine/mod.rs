@@ -9,7 +9,7 @@ mod storage;
 use std::io;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::problem::StartupProblem;
@@ -96,7 +96,8 @@ impl Request<'_> {
 }
 
 /// The result of `get_machine`.
-#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
 #[non_exhaustive]
 pub struct Report {
     /// The model's name in the device tree.

@@ -88,32 +88,35 @@ params! {
     }
 }
 
-/// The result of `put` and `remove`.
+/// The result of `put` and `remove`. The type parameters let a client read ids as plain text.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Written {
+pub struct Written<N = Id, V = Version> {
     #[schemars(with = "String")]
     pub key: Key,
     /// The key's primary.
     #[schemars(with = "String")]
-    pub node: Id,
+    pub node: N,
     /// For `remove`: whether the key had a value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<bool>,
     #[schemars(with = "String")]
-    pub version: Version,
+    pub version: V,
     /// The replicas that have answered; for a write, those that have the value on disk.
+    #[serde(default)]
     pub acks: usize,
     /// The boards that stand in for offline replicas.
+    #[serde(default)]
     pub hinted: usize,
     /// Whether a replica was offline.
+    #[serde(default)]
     pub degraded: bool,
 }
 
 /// The result of `get`.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Found {
+pub struct Found<K = Key, V = Version> {
     #[schemars(with = "String")]
-    pub key: Key,
+    pub key: K,
     /// The value exactly as it was stored, if it is JSON.
     #[serde(
         deserialize_with = "present",
@@ -127,19 +130,22 @@ pub struct Found {
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "type")]
     pub kind: Option<String>,
     #[schemars(with = "String")]
-    pub version: Version,
+    pub version: V,
     /// The replicas that have answered; for a write, those that have the value on disk.
+    #[serde(default)]
     pub acks: usize,
     /// The boards that stand in for offline replicas.
+    #[serde(default)]
     pub hinted: usize,
     /// Whether a replica was offline.
+    #[serde(default)]
     pub degraded: bool,
 }
 
 /// One page of items, in key order.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Page {
-    pub items: Vec<Item>,
+pub struct Page<I = Item> {
+    pub items: Vec<I>,
     /// The key after which the next page starts.
     pub next: Option<String>,
     /// For a scan: whether a board was offline, so that items may be missing.
@@ -149,7 +155,7 @@ pub struct Page {
 
 /// An item of a page.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Item {
+pub struct Item<V = Version> {
     #[schemars(with = "String")]
     pub key: Key,
     /// The value exactly as it was stored, if it is JSON.
@@ -165,7 +171,7 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "type")]
     pub kind: Option<String>,
     #[schemars(with = "String")]
-    pub version: Version,
+    pub version: V,
     /// The time to live of the item's lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_s: Option<u32>,

@@ -59,11 +59,11 @@ params! {
 }
 
 /// The result of `get_machine`.
-#[derive(Serialize, JsonSchema)]
-struct MachineState {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct MachineState {
     #[serde(flatten)]
     report: Report,
-    software: SoftwareState,
+    pub software: SoftwareState,
 }
 
 /// The result of `get_boot_report`.

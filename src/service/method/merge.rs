@@ -76,16 +76,19 @@ params! {
 
 /// A merged value after a change.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Merged {
+pub struct Merged<V = Version> {
     #[schemars(with = "String")]
     pub key: Key,
     #[serde(rename = "type")]
     pub kind: String,
     pub value: Box<RawValue>,
     #[schemars(with = "String")]
-    pub version: Version,
+    pub version: V,
+    #[serde(default)]
     pub acks: usize,
+    #[serde(default)]
     pub hinted: usize,
+    #[serde(default)]
     pub degraded: bool,
 }
 

@@ -59,6 +59,7 @@ params! {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Leased {
     pub lease: u64,
+    #[serde(default)]
     pub ttl_s: u32,
 }
 

@@ -38,8 +38,8 @@ params! {
 
 /// The result of `watch_items`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Changes {
-    pub items: Vec<Change>,
+pub struct Changes<C = Change> {
+    pub items: Vec<C>,
     pub since: u64,
     /// The items are all current keys, not changes.
     pub whole: bool,

@@ -97,6 +97,7 @@ pub struct HistoryView {
 #[serde(default)]
 pub struct BucketHistory {
     pub bytes: u64,
+    #[serde(default = "is_chosen_if_omitted")]
     pub chosen: bool,
     pub counting: bool,
     pub error: Option<String>,
@@ -114,6 +115,11 @@ pub struct BucketHistory {
     pub warn: bool,
     pub warning: Option<Warning>,
     pub warnings: Vec<Warning>,
+}
+
+/// The last release does not report `chosen`. Its settings must not be shortened without asking.
+fn is_chosen_if_omitted() -> bool {
+    true
 }
 
 /// A large change.
