@@ -8,7 +8,7 @@ use super::client::args::ClientArgs;
 use super::client::rpc::Route;
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::Out;
+use super::output::out::{Out, one_line};
 
 /// The next step after a refusal, which may have come from either ring.
 const SITE_REFUSAL: &str = "the call needs the scope write here, and the other ring's owner must \
@@ -75,7 +75,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         failure => failure,
     })?;
     if args.client.json {
-        writeln!(out, "{}", result.get().replace(['\n', '\r'], " "))?;
+        writeln!(out, "{}", one_line(result.get()))?;
     } else {
         writeln!(out, "{}", result.get())?;
     }

@@ -8,15 +8,16 @@ use serde_json::{Value, json};
 
 use crate::client::address;
 use crate::client::args::ClientArgs;
-use crate::client::authority::Authority;
-use crate::client::rpc::Client;
+use crate::client::authority;
+use crate::client::rpc::Parsed;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::file::session::failure_of;
+use crate::file::earlier::call;
 use crate::output::out::{Out, escaped, note};
 use roundel_base::text;
 use roundel_base::time::WallTime;
 use roundel_service::certificate::PEM_BYTES_MAX;
+use roundel_service::program::certificate::Certificate;
 
 /// The note after a revocation, and after the end of a leaked cluster key.
 pub(crate) const AUTHORITY_REPLACED: &str = "the ring's certificate authority is replaced. Give \
@@ -68,7 +69,7 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
     | Verb::Import { client, .. }
     | Verb::Show(client)
     | Verb::Remove(client)) = &verb;
-    let result = match &verb {
+    let Parsed::<Certificate> { typed, json } = match &verb {
         Verb::Authority { drop_old, .. } => return print_authority(client, *drop_old, out).await,
         Verb::Import { files, .. } => {
             let texts: Result<Vec<_>, _> = files.iter().map(|it| read(it)).collect();
@@ -82,29 +83,23 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
         }
         Verb::Remove(_) => {
             let mut board = target::connect(client).await?;
-            call(&mut board, "remove_certificate", json!({})).await?
+            let result: Value = call(&mut board, "remove_certificate", json!({})).await?;
+            match client.json {
+                true => writeln!(out, "{result}")?,
+                false => note("removed the certificate; the boards present their own"),
+            }
+            return Ok(());
         }
     };
-    for warning in result["warnings"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-    {
+    for warning in &typed.warnings {
         note(&format!("warning: {}", escaped(warning)));
     }
     if client.json {
-        return Ok(writeln!(out, "{result}")?);
+        return Ok(writeln!(out, "{json}")?);
     }
-    let Some(names) = result["names"].as_array() else {
-        note("removed the certificate; the boards present their own");
-        return Ok(());
-    };
-    let names = Vec::from_iter(names.iter().filter_map(Value::as_str).map(escaped));
-    let expiry = WallTime(result["expires_ms"].as_u64().unwrap_or_default());
-    let fingerprint = escaped(result["fingerprint"].as_str().unwrap_or_default());
-    writeln!(out, "Names        {}", names.join(", "))?;
-    writeln!(out, "Expires      {expiry} UTC")?;
+    let fingerprint = escaped(&typed.fingerprint.unwrap_or_default());
+    writeln!(out, "Names        {}", escaped(&typed.names.join(", ")))?;
+    writeln!(out, "Expires      {} UTC", WallTime(typed.expires_ms))?;
     Ok(writeln!(out, "Fingerprint  {fingerprint}")?)
 }
 
@@ -114,7 +109,7 @@ async fn print_authority(args: &ClientArgs, drop_old: bool, out: &mut Out) -> Re
         board.call("drop_old_certificates", &json!({})).await?;
     }
     let address = address::of_board(&mut board).await?.to_string();
-    let authority = Authority::fetch(&mut board, &address)
+    let authority = authority::fetch(&mut board, &address)
         .await?
         .ok_or_else(|| {
             let what = "this board's release has no certificate authority";
@@ -163,8 +158,4 @@ fn read(path: &Path) -> Result<String, Failure> {
              `openssl pkcs12 -nodes -in FILE -out all.pem`",
         )),
     }
-}
-
-async fn call(board: &mut Client, method: &str, params: Value) -> Result<Value, Failure> {
-    board.call_as(method, &params).await.map_err(failure_of)
 }

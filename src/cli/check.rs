@@ -1,19 +1,18 @@
 //! `roundel check`: the scrub, damaged files, and the records that are set aside.
 
 use std::io::{IsTerminal, Write, stderr, stdin};
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::args::ClientArgs;
-use crate::client::rpc::{Client, RpcError};
+use crate::client::rpc::{Client, Parsed};
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, escaped, format_bytes, note, table};
 use crate::output::progress::StatusLine;
 use roundel_base::time::{UNSET_BELOW_MS, WallTime};
+use roundel_service::method::check::{AsideRecords, BoardState, DataState};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long to wait for a board that restarts or repairs itself after the scrub has found damage.
@@ -68,69 +67,32 @@ pub(crate) struct Args {
     pub(crate) client: ClientArgs,
 }
 
-/// The result of `get_data_state` and of `check_data`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct DataState {
-    verified_ms: Option<u64>,
-    boards: Vec<Board>,
-    files: Vec<DamagedFile>,
-    offline_files: Vec<DamagedFile>,
+/// Describes when every board had last read all its data.
+pub(crate) fn verified(state: &DataState) -> String {
+    match (state.verified_ms, unknown(state).next()) {
+        (_, Some(unknown)) => format!("unknown for {unknown}"),
+        (None, None) => "not yet; the first check starts within an hour".to_owned(),
+        (verified_ms, None) => date(verified_ms),
+    }
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Board {
-    name: String,
-    state: String,
-    reason: Option<String>,
-    busy: bool,
-    percent: Option<u8>,
-    verified_ms: Option<u64>,
-    damage_found: u64,
-    set_aside: u64,
-    kept: Option<String>,
-    problems: Vec<String>,
+/// Describes each board that gave no answer.
+pub(crate) fn unknown(state: &DataState) -> impl Iterator<Item = String> {
+    let describe =
+        |it: &BoardState| Some(escaped(&format!("{}: {}", it.name, it.reason.as_ref()?)));
+    state.boards.iter().filter_map(describe)
 }
 
-#[derive(Debug, Deserialize)]
-struct DamagedFile {
-    name: String,
-    #[serde(default)]
-    lost: Vec<Range<u64>>,
+/// Describes the removed records that each board keeps.
+pub(crate) fn kept(state: &DataState) -> impl Iterator<Item = String> {
+    state
+        .boards
+        .iter()
+        .filter_map(|it| it.kept.as_deref().map(escaped))
 }
 
-impl DataState {
-    /// Has every board probe its disk.
-    pub(crate) async fn fetch(client: &mut Client) -> Result<Self, RpcError> {
-        client.call_as("get_data_state", &json!({})).await
-    }
-
-    /// Describes when every board had last read all its data.
-    pub(crate) fn verified(&self) -> String {
-        match (self.verified_ms, self.unknown().next()) {
-            (_, Some(unknown)) => format!("unknown for {unknown}"),
-            (None, None) => "not yet; the first check starts within an hour".to_owned(),
-            (verified_ms, None) => date(verified_ms),
-        }
-    }
-
-    /// Describes each board that gave no answer.
-    pub(crate) fn unknown(&self) -> impl Iterator<Item = String> {
-        let describe = |it: &Board| Some(escaped(&format!("{}: {}", it.name, it.reason.as_ref()?)));
-        self.boards.iter().filter_map(describe)
-    }
-
-    /// Describes the removed records that each board keeps.
-    pub(crate) fn kept(&self) -> impl Iterator<Item = String> {
-        self.boards
-            .iter()
-            .filter_map(|it| it.kept.as_deref().map(escaped))
-    }
-
-    fn has(&self, state: &str) -> bool {
-        self.boards.iter().any(|it| it.state == state)
-    }
+fn has(state: &DataState, word: &str) -> bool {
+    state.boards.iter().any(|it| it.state == word)
 }
 
 fn date(time_ms: Option<u64>) -> String {
@@ -156,12 +118,12 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     let (action, mut started) = (action_of(&args), DataState::default());
     if let Some(action) = &action {
-        started = parse(call(&mut client, action).await?)?;
+        started = client.call_as("check_data", action).await?;
         if args.dismiss.is_none() {
             wait(&mut client, &started).await?;
         }
     }
-    let mut result = call(&mut client, &json!({})).await?;
+    let mut result: Value = client.fetch("check_data").await?;
     let is_wanted = |it: &Value| {
         it["name"]
             .as_str()
@@ -172,14 +134,15 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             files.retain(is_wanted);
         }
     }
-    let state = parse(result.clone())?;
+    let state: DataState = serde_json::from_value(result.clone())
+        .map_err(|_| Failure::failed("the board sent an invalid report"))?;
     match args.client.json {
         true => writeln!(out, "{result}")?,
         false => print(&state, out)?,
     }
     let is_for_all =
         args.file_replicas.is_some() || args.dismiss.as_ref().is_some_and(|it| it != "update");
-    if let Some(board) = started.unknown().next().filter(|_| is_for_all) {
+    if let Some(board) = unknown(&started).next().filter(|_| is_for_all) {
         let next = "repeat the command while all boards are online and updated";
         Err(Failure::new(
             Kind::Unavailable,
@@ -191,7 +154,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             note(&text);
         }
         Ok(())
-    } else if state.has("damaged") || state.has("failed") {
+    } else if has(&state, "damaged") || has(&state, "failed") {
         let next = "see \"Recovery\" in the manual";
         Err(Failure::new(
             Kind::Failed,
@@ -241,7 +204,7 @@ fn action_of(args: &Args) -> Option<Value> {
 
 /// Shows what `--accept` would delete on each board, and asks.
 async fn confirm_deletion(client: &mut Client) -> Result<(), Failure> {
-    for board in parse(call(client, &json!({})).await?)?.boards {
+    for board in client.fetch::<DataState>("check_data").await?.boards {
         let records = counted(board.set_aside, "record");
         let kept = match (board.reason, board.damage_found) {
             (Some(reason), _) => format!("unknown, because {reason}"),
@@ -267,21 +230,13 @@ fn prefix_of(location: &str) -> Result<String, Failure> {
     }
 }
 
-async fn call(client: &mut Client, params: &Value) -> Result<Value, Failure> {
-    Ok(client.call_as("check_data", params).await?)
-}
-
-fn parse(result: Value) -> Result<DataState, Failure> {
-    serde_json::from_value(result).map_err(|_| Failure::failed("the board sent an invalid report"))
-}
-
 /// Waits until the boards that accepted an action have finished it.
 async fn wait(client: &mut Client, started: &DataState) -> Result<(), Failure> {
     let (mut line, mut last_busy) = (StatusLine::default(), Instant::now());
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let is_overdue = last_busy.elapsed() > REPAIR_TIME_MAX;
-        let state = match DataState::fetch(client).await {
+        let state: DataState = match client.fetch("get_data_state").await {
             Err(_) if !is_overdue => continue,
             state => state?,
         };
@@ -296,9 +251,9 @@ async fn wait(client: &mut Client, started: &DataState) -> Result<(), Failure> {
             last_busy = Instant::now();
             continue;
         }
-        let is_settling = state.has("repairing")
-            || state.has("failed") != started.has("failed")
-            || state.unknown().count() > started.unknown().count();
+        let is_settling = has(&state, "repairing")
+            || has(&state, "failed") != has(started, "failed")
+            || unknown(&state).count() > unknown(started).count();
         if !is_settling || is_overdue {
             return Ok(());
         }
@@ -338,8 +293,8 @@ fn print(state: &DataState, out: &mut Out) -> Result<(), Failure> {
         .iter()
         .flat_map(|it| &it.problems)
         .map(|it| escaped(it));
-    let problems: std::collections::BTreeSet<String> = problems.chain(state.unknown()).collect();
-    for problem in problems.into_iter().chain(state.kept()) {
+    let problems: std::collections::BTreeSet<String> = problems.chain(unknown(state)).collect();
+    for problem in problems.into_iter().chain(kept(state)) {
         writeln!(out, "{problem}")?;
     }
     for file in &state.offline_files {
@@ -356,23 +311,18 @@ fn print(state: &DataState, out: &mut Out) -> Result<(), Failure> {
 async fn list_aside(client: &mut Client, is_json: bool, out: &mut Out) -> Result<(), Failure> {
     let (mut params, mut count) = (json!({"action": "aside"}), 0);
     loop {
-        let mut page = call(client, &params).await?;
-        for record in page["records"].as_array().into_iter().flatten() {
+        let page: Parsed<AsideRecords> = client.call_as("check_data", &params).await?;
+        for (index, it) in page.typed.records.iter().enumerate() {
             count += 1;
-            let time = WallTime(record["time_ms"].as_u64().unwrap_or(0));
             match is_json {
-                true => writeln!(out, "{record}")?,
-                false => writeln!(
-                    out,
-                    "{time}\t{}",
-                    escaped(record["name"].as_str().unwrap_or(""))
-                )?,
+                true => writeln!(out, "{}", page.json["records"][index])?,
+                false => writeln!(out, "{}\t{}", WallTime(it.time_ms), escaped(&it.name))?,
             }
         }
-        if page["next"].is_null() || page["next"] == params["after"] {
-            break;
+        match page.typed.next.filter(|next| params["after"] != *next) {
+            Some(next) => params["after"] = next.into(),
+            None => break,
         }
-        params["after"] = page["next"].take();
     }
     if !is_json {
         note(&format!(

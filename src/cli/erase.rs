@@ -6,13 +6,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use serde::Deserialize;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::client::args::ClientArgs;
+use crate::client::roster::short;
 use crate::client::rpc::Client;
-use crate::client::shape::short;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::file::walk::shown;
@@ -23,7 +22,7 @@ use roundel_node::erasure::{PARTIAL, REMOVED_EARLIER, Report};
 use roundel_runtime::datadir::{DataDir, DataDirError};
 use roundel_runtime::erasure::{self, Event, Outcome};
 use roundel_runtime::{free_space, privilege};
-use roundel_service::erasure::Progress;
+use roundel_service::erasure::{ErasureView, Progress, Stage};
 
 /// The verb of [`overwrite_free_space`].
 pub(crate) const FREE_SPACE_VERB: &str = "overwrite-free-space";
@@ -59,32 +58,6 @@ pub(crate) struct Args {
     discard: bool,
     #[command(flatten)]
     client: ClientArgs,
-}
-
-/// The result of `get_erasure`.
-#[derive(Deserialize)]
-struct Erasure {
-    node: String,
-    name: String,
-    powers_off: bool,
-    plan: Plan,
-    progress: Stage,
-}
-
-#[derive(Deserialize)]
-struct Plan {
-    discards: bool,
-    refusal: Option<String>,
-    warnings: Vec<String>,
-}
-
-#[derive(Deserialize, PartialEq)]
-#[serde(tag = "state", content = "fault", rename_all = "lowercase")]
-enum Stage {
-    Idle,
-    Leaving,
-    Erasing,
-    Failed(String),
 }
 
 /// How an erasure has ended.
@@ -141,7 +114,7 @@ fn not_erased(reason: &str) -> Failure {
 
 async fn erase_board(args: &Args) -> Result<End, Failure> {
     let mut board = target::connect(&args.client).await?;
-    let erasure: Erasure = board.call_as("get_erasure", &json!({})).await?;
+    let erasure: ErasureView = board.fetch("get_erasure").await?;
     let plan = &erasure.plan;
     if let Some(reason) = &plan.refusal {
         return Err(not_erased(reason));
@@ -160,13 +133,13 @@ async fn wait(board: &mut Client, powers_off: bool) -> Result<End, Failure> {
     let (mut reported, mut is_erasing) = (Instant::now(), false);
     let mut line = StatusLine::default();
     while reported.elapsed() < SILENCE_MAX {
-        let erasure: Result<Erasure, _> = board.call_as("get_erasure", &json!({})).await;
+        let erasure: Result<ErasureView, _> = board.fetch("get_erasure").await;
         let progress = match erasure.map(|it| it.progress) {
             Ok(Stage::Failed(fault)) => return Err(not_erased(&fault)),
             Ok(Stage::Idle) => return Err(not_erased("the board has restarted")),
             Ok(Stage::Leaving) => Some((false, "handing the data over".to_owned())),
             Ok(Stage::Erasing) => Some((true, "stopping the board".to_owned())),
-            Err(_) => match probe(board.address()).await {
+            Ok(Stage::Retiring) | Err(_) => match probe(board.address()).await {
                 Some(Report { state, text }) => match state {
                     Progress::Running => Some((true, escaped(&text))),
                     Progress::Done if powers_off => return Ok(End::Disks),

@@ -8,12 +8,12 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::client::args::{ClientArgs, Consistency};
+use super::client::item::Found;
 use super::client::rpc::RpcError;
-use super::client::shape::GetResult;
 use super::client::target;
 use super::failure::{Failure, Kind};
 use super::file::location::SCHEME;
-use super::output::out::{Out, counted};
+use super::output::out::{Out, counted, one_line};
 
 /// Arguments of `roundel get`.
 #[derive(Debug, clap::Args)]
@@ -65,7 +65,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let result = client.call("get", &params).await.map_err(explain)?;
         return Ok(writeln!(out, "{}", one_line(result.get()))?);
     }
-    let reply: GetResult = client.call_as("get", &params).await.map_err(explain)?;
+    let reply: Found = client.call_as("get", &params).await.map_err(explain)?;
     if reply.degraded {
         super::output::out::note("a replica is offline, so this value may be out of date");
     }
@@ -100,10 +100,7 @@ pub(super) fn print_value(
     if !raw && out.is_terminal && !is_text(&bytes) {
         return Err(Failure::new(
             Kind::Failed,
-            format!(
-                "the value is binary ({})",
-                counted(bytes.len() as u64, "byte")
-            ),
+            format!("the value is binary ({})", counted(bytes.len(), "byte")),
             format!("write it to a file: roundel {verb} --raw KEY > FILE"),
         ));
     }
@@ -126,11 +123,6 @@ fn malformed_reply(address: std::net::SocketAddr) -> RpcError {
         status: 200,
         excerpt: "a value that is neither JSON nor base64".to_owned(),
     }
-}
-
-/// Puts JSON on one line. This is safe because line breaks only occur between tokens.
-pub(super) fn one_line(json: &str) -> String {
-    json.replace(['\n', '\r'], " ")
 }
 
 /// Returns whether the bytes are text that is safe to print on a terminal.

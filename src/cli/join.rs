@@ -6,11 +6,12 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::client::args::ClientArgs;
-use super::client::shape::Joined;
+use super::client::roster::short;
 use super::client::target;
 use super::failure::Failure;
 use super::output::out::{Out, escaped};
 use super::output::progress::Progress;
+use roundel_service::method::ring::{Joined, Node};
 
 /// The reply timeout. It is long because the board fetches its key ranges before it replies.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
@@ -50,13 +51,10 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     match serde_json::from_str::<Joined>(result.get()) {
         Ok(joined) => {
-            let next = joined.successors.first().map(|node| escaped(&node.label()));
-            writeln!(
-                out,
-                "joined the ring between {} and {}",
-                escaped(&joined.predecessor.label()),
-                next.unwrap_or_else(|| "itself".to_owned())
-            )?;
+            let label = |it: &Node| escaped(it.name.as_deref().unwrap_or(&short(&it.id)));
+            let next = joined.successors.first().map_or("itself".into(), label);
+            let previous = label(&joined.predecessor);
+            writeln!(out, "joined the ring between {previous} and {next}")?;
         }
         Err(_) => writeln!(out, "joined the ring")?,
     }

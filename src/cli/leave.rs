@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::check::DataState;
+use super::check;
 use super::client::args::ClientArgs;
-use super::client::shape::Left;
 use super::client::target;
 use super::failure::Failure;
 use super::output::out::{Out, counted, note};
 use super::output::progress::Progress;
+use roundel_service::method::ring::Left;
 
 /// The reply timeout. A leave lasts as long as the other boards need to read their disks.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -48,11 +48,9 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         "orderly"
     };
     if !args.immediate
-        && let Ok(state) = DataState::fetch(&mut client).await
+        && let Ok(state) = client.fetch("get_data_state").await
     {
-        state
-            .unknown()
-            .for_each(|it| note(&format!("cannot verify the data of {it}")));
+        check::unknown(&state).for_each(|it| note(&format!("cannot verify the data of {it}")));
     }
     let params = json!({"mode": mode});
     let call = client.call("leave_ring", &params);
@@ -65,7 +63,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     match serde_json::from_str::<Left>(result.get()) {
         Ok(left) if !left.to.is_empty() => {
             let items = counted(left.transferred, "item");
-            let boards = counted(left.to.len() as u64, "other board");
+            let boards = counted(left.to.len(), "other board");
             writeln!(out, "left the ring; handed over {items} to {boards}")?;
         }
         _ => writeln!(out, "left the ring")?,

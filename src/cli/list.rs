@@ -49,7 +49,7 @@ pub async fn run(args: Args, method: Method, out: &mut Out) -> Result<(), Failur
     let mut progress = Progress::new("reading", "keys", None).unless(out.is_terminal);
     let width = out.is_terminal.then(|| out.width());
     let mut count = 0;
-    while let Some(items) = pages.next_typed(&mut client).await? {
+    while let Some(items) = pages.next(&mut client).await? {
         for item in &items {
             if args.client.json {
                 writeln!(out, "{}", item.to_line())?;
@@ -91,7 +91,7 @@ fn on_one_line(json: &str) -> String {
 pub(super) fn format_value(json: Option<&RawValue>, base64: Option<&str>) -> String {
     match (json, base64) {
         (Some(json), _) => escaped(&on_one_line(json.get())),
-        (None, Some(text)) => format!("<{}>", counted(decoded_len(text) as u64, "byte")),
+        (None, Some(text)) => format!("<{}>", counted(decoded_len(text), "byte")),
         (None, None) => String::new(),
     }
 }

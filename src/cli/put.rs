@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::client::args::{ClientArgs, Consistency};
-use super::client::shape::{Written, short};
+use super::client::item::Written;
+use super::client::roster::short;
 use super::client::target;
 use super::failure::Failure;
 use super::output::out::{Out, counted, escaped};
@@ -124,17 +125,17 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         return Ok(writeln!(out, "{}", result.get())?);
     }
     let written: Written = client.call_as("put", &params).await?;
-    let boards = counted(written.acks as u64, "board");
+    let boards = counted(written.acks, "board");
     writeln!(
         out,
         "stored {} on {boards} (primary {})",
         escaped(&args.key),
-        short(&written.node)
+        short(&written.node.unwrap_or_default())
     )?;
     if written.degraded {
         let hinted = match written.hinted {
             0 => String::new(),
-            n => format!("; {} will be delivered later", counted(n as u64, "replica")),
+            n => format!("; {} will be delivered later", counted(n, "replica")),
         };
         writeln!(
             out,

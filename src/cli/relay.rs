@@ -5,7 +5,6 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Subcommand;
-use serde::Deserialize;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -13,12 +12,13 @@ use tokio::time::{sleep, timeout};
 
 use super::client::args::ClientArgs;
 use super::client::rpc::Client;
-use super::client::shape::{ClusterState, short};
-use super::client::{target, zone};
+use super::client::{roster, target, zone};
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped};
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_runtime::relay::PORT_CLIENTS;
+use roundel_service::method::message::Messages;
+use roundel_service::relay::{EntryKind, EntryRow};
 
 /// Timeout for a board to acknowledge a message.
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,20 +81,6 @@ struct Send {
     client: ClientArgs,
 }
 
-#[derive(Debug, Deserialize)]
-struct Messages {
-    messages: Vec<Message>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Message {
-    number: u64,
-    time: Option<String>,
-    board: String,
-    kind: Option<String>,
-    text: String,
-}
-
 /// Prints the log, or sends messages.
 ///
 /// # Errors
@@ -141,8 +127,8 @@ async fn log(
     }
 }
 
-fn print(message: &Message, json: bool, out: &mut Out) -> Result<(), Failure> {
-    let Message {
+fn print(message: &EntryRow, json: bool, out: &mut Out) -> Result<(), Failure> {
+    let EntryRow {
         number,
         time,
         board,
@@ -156,10 +142,10 @@ fn print(message: &Message, json: bool, out: &mut Out) -> Result<(), Failure> {
     }
     let time = time.as_deref().unwrap_or("no clock");
     // The marker is in a column that clients cannot write to, so they cannot forge it.
-    let origin = match kind.as_deref() {
-        Some("audit") => "AUDIT".to_owned(),
-        Some("refusal") => "REFUSAL".to_owned(),
-        _ => short(board).to_string(),
+    let origin = match kind {
+        EntryKind::Audit => "AUDIT".to_owned(),
+        EntryKind::Refusal => "REFUSAL".to_owned(),
+        EntryKind::Message => board.short(),
     };
     Ok(writeln!(
         out,
@@ -231,9 +217,9 @@ fn describe_delivery(host: &str, text: &str, sent: std::io::Result<()>, json: bo
 
 /// Returns the addresses of the online boards.
 async fn online_hosts(mut client: Client) -> Result<Vec<String>, Failure> {
-    let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-    let alive = state.cluster.nodes.iter().filter(|node| node.alive);
-    let hosts = Vec::from_iter(alive.filter_map(|node| node.endpoint().map(zone::host)));
+    let members = client.cluster().await?.nodes;
+    let alive = members.iter().filter(|it| it.alive);
+    let hosts = Vec::from_iter(alive.filter_map(|it| roster::endpoint(&it.node).map(zone::host)));
     match hosts.is_empty() {
         true => Ok(vec![zone::host(client.address())]),
         false => Ok(hosts),

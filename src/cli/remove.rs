@@ -11,9 +11,9 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::client::args::{ClientArgs, Consistency};
+use super::client::item::Written;
 use super::client::pages::{Method, Pages};
 use super::client::rpc::Client;
-use super::client::shape::Removed;
 use super::client::target;
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, counted, escaped, note, write_remark};
@@ -110,7 +110,8 @@ async fn remove_one(
         expect: args.expect.as_deref(),
     };
     let result = client.call("remove", &params).await?;
-    let removed = serde_json::from_str::<Removed>(result.get()).is_ok_and(|r| r.removed);
+    let removed =
+        serde_json::from_str::<Written>(result.get()).is_ok_and(|it| it.removed == Some(true));
     if args.client.json {
         writeln!(out, "{}", result.get())?;
     } else if removed {
@@ -175,7 +176,7 @@ async fn select(client: &mut Client, prefix: &str) -> Result<Selection, Failure>
     let mut pages = Pages::new(Method::Scan, prefix.to_owned(), None);
     let mut progress = Progress::new("counting", "keys", None);
     let mut selection = Selection::default();
-    while let Some(items) = pages.next_typed(client).await? {
+    while let Some(items) = pages.next(client).await? {
         progress.advance(items.len() as u64);
         for item in items {
             match item.locked {
@@ -231,7 +232,7 @@ async fn remove_keys(
             consistency,
             expect: None,
         };
-        let result = client.call_as::<Removed, _>("remove", &params).await;
+        let result = client.call_as::<Written, _>("remove", &params).await;
         (client, key, result)
     };
     let mut progress = Progress::new("removing", "keys", Some(keys.len() as u64));
@@ -243,7 +244,7 @@ async fn remove_keys(
         let (client, key, result) = done.expect("a call does not panic");
         progress.advance(1);
         match result {
-            Ok(result) => removed += u64::from(result.removed),
+            Ok(result) => removed += u64::from(result.removed == Some(true)),
             Err(error) => {
                 let location = format!("stopped at the key '{}'", escaped(&key));
                 failure.get_or_insert(Failure::from(error).at(&location));

@@ -5,12 +5,12 @@ use std::io::Write;
 use serde_json::json;
 
 use super::client::args::ClientArgs;
-use super::client::shape::{Cluster, ClusterState, Node, NodeState};
-use super::client::target;
+use super::client::{roster, target};
 use super::failure::Failure;
 use super::nodes;
 use super::output::out::{Out, escaped};
 use super::output::picture::{self, Board};
+use roundel_service::method::state::{Cluster, Node};
 
 /// With more boards than this, the labels are table row numbers instead of names.
 const NAMES_MAX: usize = 20;
@@ -41,30 +41,23 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let result = client.call("get_cluster_state", &json!({})).await?;
         return Ok(writeln!(out, "{}", result.get())?);
     }
-    let this: NodeState = client.call_as("get_node_state", &json!({})).await?;
-    let mut state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-    state.cluster.nodes.sort_by(|a, b| a.hash.cmp(&b.hash));
-    let nodes = &state.cluster.nodes;
-    let (boards, centre) = picture_contents(&state.cluster, &this.hash);
+    let (cluster, this) = nodes::fetch_sorted(&mut client).await?;
+    let (boards, centre) = picture_contents(&cluster, &this);
     for line in picture::draw(&boards, &centre, out.width().min(100), out.paint) {
         writeln!(out, "{line}")?;
     }
     writeln!(out)?;
-    write!(out, "{}", nodes::format_table(nodes, &this.hash, out.paint))?;
-    if let Some(caveat) = state.cluster.caveat() {
-        writeln!(out, "{caveat}")?;
-    }
-    Ok(())
+    nodes::print_table(&cluster, &this, out)
 }
 
 /// Returns the boards to draw, in the order of `cluster.nodes`, and the text for the centre. `this`
 /// is the id of the queried board.
 pub(super) fn picture_contents(cluster: &Cluster, this: &str) -> (Vec<Board>, [String; 2]) {
     let nodes = &cluster.nodes;
-    let boards = nodes.iter().enumerate().map(|(index, node)| Board {
-        turn: picture::turn_of(&node.hash),
-        mark: nodes::mark(node, this),
-        label: label(node, index, nodes.len()),
+    let boards = nodes.iter().enumerate().map(|(index, member)| Board {
+        turn: picture::turn_of(&member.node.hash),
+        mark: nodes::mark(member, this),
+        label: label(&member.node, index, nodes.len()),
     });
     let online = nodes.iter().filter(|node| node.alive).count();
     let centre = [
@@ -76,7 +69,7 @@ pub(super) fn picture_contents(cluster: &Cluster, this: &str) -> (Vec<Board>, [S
 
 fn label(node: &Node, index: usize, boards: usize) -> String {
     if boards <= NAMES_MAX {
-        super::output::out::shortened(&escaped(&node.label()), 20)
+        super::output::out::shortened(&escaped(&roster::label(node)), 20)
     } else {
         (index + 1).to_string()
     }

@@ -12,13 +12,14 @@ use tokio::io::AsyncWriteExt;
 
 use super::client::args::ClientArgs;
 use super::client::feed::{Feed, Watched};
-use super::client::shape::Item;
 use super::failure::Failure;
-use super::output::out::{Out, escaped, note};
+use super::output::out::{Out, escaped, note, one_line};
+use super::put::PutValue;
 use super::supervisor::{CaughtSignal, Event, GRACE, Launch, Signals, Supervisor};
 use roundel_base::strong::request::Revision;
 use roundel_base::text::counted;
 use roundel_base::version::Version;
+use roundel_service::method::watch::{Change, Changes};
 
 /// Arguments of `roundel watch`.
 #[derive(Debug, clap::Args)]
@@ -46,14 +47,20 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-impl Watched for Item {
+impl Watched for Change {
     const METHOD: &str = "watch_items";
+    type Result = Changes;
+
+    fn changes(result: Changes) -> Changes {
+        result
+    }
 
     fn removal(key: String, since: u64) -> Self {
-        Item {
+        Change {
             key,
-            version: Some(Version::from(Revision(since)).to_string()),
-            ..Item::default()
+            removed: true,
+            version: Version::from(Revision(since)).to_string(),
+            ..Change::default()
         }
     }
 
@@ -62,24 +69,22 @@ impl Watched for Item {
     }
 
     fn live_version(&self) -> Option<String> {
-        (!is_removed(self)).then(|| self.version.clone().unwrap_or_default())
+        (!self.removed).then(|| self.version.clone())
     }
 }
 
 /// One line of `--json` output.
 #[derive(Serialize)]
 struct Row<'a> {
+    key: &'a str,
     #[serde(flatten)]
-    item: &'a Item,
+    value: PutValue<'a>,
+    version: &'a str,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     removed: bool,
 }
 
-fn is_removed(item: &Item) -> bool {
-    item.value.is_none() && item.value_base64.is_none()
-}
-
-fn value_bytes(item: &Item) -> Vec<u8> {
+fn value_bytes(item: &Change) -> Vec<u8> {
     match (&item.value, &item.value_base64) {
         (Some(value), _) => value.get().as_bytes().to_vec(),
         (None, Some(text)) => BASE64_STANDARD.decode(text).unwrap_or_default(),
@@ -92,7 +97,7 @@ fn value_bytes(item: &Item) -> Vec<u8> {
 /// # Errors
 /// Fails if no board is found, a call fails, or the command cannot be run.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let mut feed = Feed::<Item>::connect(&args.client, &args.prefix, args.exact).await?;
+    let mut feed = Feed::<Change>::connect(&args.client, &args.prefix, args.exact).await?;
     if args.command.is_empty() {
         loop {
             for item in feed.next().await? {
@@ -118,18 +123,23 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
 }
 
-fn print(args: &Args, item: &Item, out: &mut Out) -> Result<(), Failure> {
+fn print(args: &Args, item: &Change, out: &mut Out) -> Result<(), Failure> {
     if args.client.json {
-        let removed = is_removed(item);
-        let text = serde_json::to_string(&Row { item, removed }).expect("an item is JSON");
-        return Ok(writeln!(out, "{}", text.replace(['\n', '\r'], " "))?);
+        let row = Row {
+            key: &item.key,
+            value: PutValue {
+                value: item.value.as_deref(),
+                value_base64: item.value_base64.as_deref(),
+            },
+            version: &item.version,
+            removed: item.removed,
+        };
+        let text = serde_json::to_string(&row).expect("an item is JSON");
+        return Ok(writeln!(out, "{}", one_line(&text))?);
     }
     let key = escaped(&item.key);
     match (&item.value, &item.value_base64) {
-        (Some(value), _) => {
-            let value = value.get().replace(['\n', '\r'], " ");
-            writeln!(out, "{key} {}", escaped(&value))?;
-        }
+        (Some(value), _) => writeln!(out, "{key} {}", escaped(&one_line(value.get())))?,
         (None, Some(_)) => writeln!(out, "{key} {}", counted(value_bytes(item).len(), "byte"))?,
         (None, None) => writeln!(out, "{key} removed")?,
     }
@@ -144,7 +154,7 @@ async fn terminate(supervisor: Supervisor, caught: CaughtSignal) -> ! {
 
 /// Runs the command for one change. A signal terminates the command, its descendants and this
 /// process.
-async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Result<(), Failure> {
+async fn run_for(item: &Change, command: &[String], signals: &mut Signals) -> Result<(), Failure> {
     if item.key.contains('\0') {
         let key = escaped(&item.key);
         note(&format!(
@@ -156,8 +166,8 @@ async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Resu
         command,
         variables: &[
             ("ROUNDEL_KEY", Some(&item.key)),
-            ("ROUNDEL_VERSION", item.version.as_deref().or(Some(""))),
-            ("ROUNDEL_REMOVED", is_removed(item).then_some("1")),
+            ("ROUNDEL_VERSION", Some(&item.version)),
+            ("ROUNDEL_REMOVED", item.removed.then_some("1")),
         ],
         stdin: Stdio::piped(),
         has_own_group: false,

@@ -3,14 +3,16 @@
 use std::io::Write;
 
 use clap::Subcommand;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::client::args::ClientArgs;
+use super::client::roster::short;
 use super::client::target;
 use super::failure::Failure;
 use super::output::out::{Out, escaped, table};
 use roundel_base::text::counted;
+use roundel_service::method::peer::{Delivery, Peers};
+use roundel_service::zre::Peer;
 
 /// Arguments of `roundel zre`.
 #[derive(Debug, clap::Args)]
@@ -47,25 +49,6 @@ enum Action {
         #[command(flatten)]
         client: ClientArgs,
     },
-}
-
-/// The result of `get_peers`.
-#[derive(Debug, Deserialize)]
-struct Peers {
-    peers: Vec<Peer>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Peer {
-    id: String,
-    name: String,
-    address: String,
-    groups: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Delivery {
-    heard: usize,
 }
 
 impl Args {
@@ -120,12 +103,11 @@ fn list(peers: &[Peer], out: &mut Out) -> Result<(), Failure> {
             .to_vec(),
     ];
     rows.extend(peers.iter().map(|peer| {
-        let id: String = peer.id.chars().take(8).collect();
         let groups = escaped(&peer.groups.join(", "));
         vec![
             escaped(&peer.name),
-            escaped(&id),
-            escaped(&peer.address),
+            escaped(&short(&peer.id)),
+            peer.address.to_string(),
             groups,
         ]
     }));

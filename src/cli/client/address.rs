@@ -2,40 +2,26 @@
 
 use std::net::SocketAddr;
 
-use serde_json::{Value, json};
-
 use super::rpc::Client;
-use super::shape::{self, ClusterState, NodeState};
-use super::zone;
+use super::{roster, zone};
 use crate::failure::Failure;
 use crate::output::out::{escaped, note};
 use roundel_runtime::discovery::scope;
-
-/// Returns the result of `get_failover`, which is null for a limited token.
-pub(crate) async fn failover(client: &mut Client) -> Value {
-    client
-        .call_as("get_failover", &json!({}))
-        .await
-        .unwrap_or_default()
-}
+use roundel_service::failover::method::FailoverView;
 
 /// Returns the ring's host and port. Without those it returns `board`, and says what that means.
 pub(crate) async fn of_ring_or(client: &mut Client, board: SocketAddr) -> String {
-    let state = failover(client).await;
-    if let Some(address) = state["address"].as_str() {
+    // A limited token may not read this.
+    let state: FailoverView = client.fetch("get_failover").await.unwrap_or_default();
+    if let Some(address) = &state.address {
         return escaped(address);
     }
-    let ring = client
-        .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
-        .await;
-    if !board.ip().is_loopback() && ring.is_ok_and(|it| it.cluster.nodes.len() > 1) {
-        let name = state["name"]
-            .as_str()
-            .map(|it| format!("use {} where it resolves, or ", escaped(it)));
-        let node = client
-            .call_as::<Value, _>("get_node_state", &json!({}))
-            .await;
-        let remedy = match node.is_ok_and(|node| node["image"].is_null()) {
+    let ring = client.cluster().await;
+    if !board.ip().is_loopback() && ring.is_ok_and(|it| it.nodes.len() > 1) {
+        let name = state
+            .name
+            .map(|it| format!("use {} where it resolves, or ", escaped(&it)));
+        let remedy = match client.node_state().await.is_ok_and(|it| it.image.is_none()) {
             true => {
                 "use another board's address then. \
                  docs/operating/when-a-board-fails.md shows how to automate that"
@@ -64,8 +50,7 @@ pub(crate) async fn of_board(client: &mut Client) -> Result<SocketAddr, Failure>
     if !address.ip().is_loopback() {
         return Ok(address);
     }
-    let node: NodeState = client.call_as("get_node_state", &json!({})).await?;
-    Ok(shape::endpoint(node.addr.as_deref(), node.port).unwrap_or(address))
+    Ok(roster::endpoint(&client.node_state().await?.node).unwrap_or(address))
 }
 
 /// Returns the host and port at which other machines reach the ring.

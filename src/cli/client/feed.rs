@@ -3,18 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::args::ClientArgs;
 use super::fleet::Fleet;
 use crate::failure::Failure;
+use roundel_service::method::watch::Changes;
 
 /// An item in the result of a watch method: a key with its value, or its removal.
-pub(crate) trait Watched: DeserializeOwned + Send + 'static {
-    /// The method, which has the parameters and the result of `watch_items`.
+pub(crate) trait Watched: Sized {
+    /// The method, which has the parameters of `watch_items`.
     const METHOD: &str;
+    /// The method's result.
+    type Result: DeserializeOwned + Send + 'static;
+
+    /// Returns the items of a result, and its position.
+    fn changes(result: Self::Result) -> Changes<Self>;
 
     /// Returns the item for a key that a full listing no longer has.
     fn removal(key: String, since: u64) -> Self;
@@ -36,15 +41,6 @@ pub(crate) struct Feed<'a, T> {
     after: Option<String>,
     reported: Reported,
     item: PhantomData<T>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Page<T> {
-    items: Vec<T>,
-    since: u64,
-    /// The items are a page of a full listing, not changes.
-    whole: bool,
-    next: Option<String>,
 }
 
 /// The key versions that have been reported so far. A watcher that has fallen behind receives a
@@ -82,7 +78,7 @@ impl<'a, T: Watched> Feed<'a, T> {
             if self.is_exact {
                 params["exact"] = true.into();
             }
-            match self.fleet.poll::<Page<T>>(T::METHOD, params).await {
+            match self.fleet.poll(T::METHOD, params).await.map(T::changes) {
                 Ok(page) => {
                     (self.since, self.after) = (Some(page.since), page.next.clone());
                     return Ok(self.reported.changes(page));
@@ -96,7 +92,7 @@ impl<'a, T: Watched> Feed<'a, T> {
 
 impl Reported {
     /// Records a page and returns the items that have changed.
-    fn changes<T: Watched>(&mut self, page: Page<T>) -> Vec<T> {
+    fn changes<T: Watched>(&mut self, page: Changes<T>) -> Vec<T> {
         let mut items = page.items;
         if page.whole {
             let keys = items.iter().map(|it| it.key().to_owned());

@@ -15,11 +15,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::args::ClientArgs;
 use super::rpc::{Client, RpcError};
-use super::shape::ClusterState;
-use super::target;
+use super::{roster, target};
 use crate::failure::{Failure, Kind};
 use crate::output::out::note;
 use roundel_runtime::client::Tls;
+use roundel_service::method::watch::Changes;
 use roundel_wire::jsonrpc::Code;
 
 /// While an urgent call has no reply, it is sent to one more board after each such interval.
@@ -106,10 +106,9 @@ impl Fleet {
     }
 
     async fn fetch_boards(&mut self) -> Result<(), RpcError> {
-        let no_params = serde_json::Map::new();
-        let state: ClusterState = self.client.call_as("get_cluster_state", &no_params).await?;
-        let mut nodes = state.cluster.nodes;
-        self.cluster = state.cluster.name;
+        let cluster = self.client.cluster().await?;
+        let mut nodes = cluster.nodes;
+        self.cluster = cluster.name;
         self.refresh_due = Instant::now() + REFRESH_PERIOD;
         // `--tls` pins one board, so the certificates of the others would be refused.
         if self.args.tls != Tls::Off {
@@ -120,8 +119,8 @@ impl Fleet {
         }
         nodes.sort_by_key(|node| !node.alive);
         self.addresses.truncate(1);
-        for node in nodes {
-            if let Some(address) = node.endpoint().filter(|it| !self.addresses.contains(it)) {
+        for address in nodes.iter().filter_map(|it| roster::endpoint(&it.node)) {
+            if !self.addresses.contains(&address) {
                 self.addresses.push(address);
             }
         }
@@ -290,22 +289,13 @@ impl Fleet {
     /// Returns once another board has become the current one, or the board at `current` is back
     /// from an outage that its connections may not have survived.
     async fn until_replaced(&mut self, current: SocketAddr) {
-        #[derive(serde::Deserialize)]
-        struct Position {
-            since: u64,
-        }
         sleep(PROBE_DELAY).await;
         let (mut since, mut has_failed) = (None, false);
         loop {
-            match self
-                .poll(
-                    "watch_items",
-                    json!({"prefix": PROBE_PREFIX, "since": since}),
-                )
-                .await
-            {
+            let params = json!({"prefix": PROBE_PREFIX, "since": since});
+            match self.poll::<Changes>("watch_items", params).await {
                 Ok(_) if has_failed || self.client.address() != current => return,
-                Ok(Position { since: next }) => since = Some(next),
+                Ok(changes) => since = Some(changes.since),
                 Err(failure) if failure.is_transient() => {
                     (since, has_failed) = (None, true);
                     self.recover(&failure).await;

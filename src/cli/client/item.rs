@@ -1,14 +1,21 @@
 //! Items together with their type, as scans return them and exports store them.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::shape::{Item, present};
 use roundel_base::merge::Kind;
 use roundel_base::version::Version;
+use roundel_service::method::bucket::{self, Item};
 
-/// An [`Item`] that also has the member `type`.
+/// An id or a version in a result. It is only passed on or shown, so its form is not checked.
+pub(crate) type Text = Option<String>;
+/// The result of `get`.
+pub(crate) type Found = bucket::Found<Text, Text>;
+/// The result of `put` and `remove`.
+pub(crate) type Written = bucket::Written<Text, Text>;
+
+/// One line of an export.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct TypedItem {
     pub(crate) key: String,
@@ -71,17 +78,23 @@ impl TypedItem {
     }
 }
 
-impl From<TypedItem> for Item {
-    fn from(item: TypedItem) -> Self {
-        Item {
-            key: item.key,
+impl From<Item<Text>> for TypedItem {
+    fn from(item: Item<Text>) -> Self {
+        TypedItem {
+            key: item.key.into(),
             value: item.value,
             value_base64: item.value_base64,
+            kind: item.kind.map(Value::from),
             version: item.version,
-            ttl_s: item.ttl_s,
+            ttl_s: item.ttl_s.map(u64::from),
             locked: item.locked,
         }
     }
+}
+
+/// Deserializes a member that is present as `Some`, even if it is `null`.
+fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Box::<RawValue>::deserialize(from).map(Some)
 }
 
 #[cfg(test)]

@@ -16,13 +16,14 @@ use tokio::time::{sleep, timeout};
 
 use super::args::ClientArgs;
 use super::credential::Credential;
+use super::roster;
 use super::rpc::Client;
-use super::shape::ClusterState;
 use crate::failure::{Failure, Kind};
 use roundel_base::id::Id;
 use roundel_runtime::client::Tls;
 use roundel_runtime::datadir::write_atomically;
 use roundel_runtime::tls::Pin;
+use roundel_service::method::state::Cluster;
 
 /// The next board is tried if the earlier ones have not answered within this time.
 const STAGGER: Duration = Duration::from_millis(300);
@@ -154,8 +155,7 @@ impl Login {
             let mut client = self.client(board)?;
             attempts.spawn(async move {
                 sleep(STAGGER * index as u32).await;
-                let no_params = json!({});
-                let state = client.call_as::<ClusterState, _>("get_cluster_state", &no_params);
+                let state = client.cluster();
                 Some((timeout(ANSWER_TIME_MAX, state).await.ok()?, board, client))
             });
         }
@@ -165,10 +165,10 @@ impl Login {
         while let Some(attempt) = attempts.join_next().await {
             match attempt.ok().flatten() {
                 // A board that has left knows no others.
-                Some((Ok(state), board, client)) if !state.cluster.nodes.is_empty() => {
+                Some((Ok(state), board, client)) if !state.nodes.is_empty() => {
                     let login = Login {
                         boards: self.updated(board, &state),
-                        cluster: Some(state.cluster.name),
+                        cluster: Some(state.name),
                         ..self.clone()
                     };
                     if login.boards != self.boards || login.cluster != self.cluster {
@@ -188,11 +188,11 @@ impl Login {
 
     /// Returns the boards of a ring. An address that has worked stays beside the announced one,
     /// because it may be the only one that works from elsewhere.
-    fn updated(&self, first: Board, state: &ClusterState) -> Vec<Board> {
-        let announced = Vec::from_iter(state.cluster.nodes.iter().filter_map(|node| {
+    fn updated(&self, first: Board, state: &Cluster) -> Vec<Board> {
+        let announced = Vec::from_iter(state.nodes.iter().filter_map(|it| {
             Some(Board {
-                id: node.hash.parse().ok()?,
-                address: node.endpoint()?,
+                id: it.node.hash.parse().ok()?,
+                address: roster::endpoint(&it.node)?,
             })
         }));
         let is_member = |board: &&Board| announced.iter().any(|it| it.id == board.id);

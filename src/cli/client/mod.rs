@@ -8,7 +8,7 @@
 //! | `login`, `sudo` | the stored boards and token; the account that they are stored for |
 //! | `authority`, `proof` | the ring's certificate authority; the board that may get a token |
 //! | `zone` | the interfaces of link-local IPv6 addresses |
-//! | [`shape`], [`pages`] | the types of results; pagination |
+//! | `roster`, [`pages`] | the names and addresses of boards; pagination |
 
 pub(crate) mod address;
 pub mod args;
@@ -21,8 +21,8 @@ pub(crate) mod login;
 pub mod pages;
 pub(crate) mod proof;
 pub(crate) mod rings;
+pub(crate) mod roster;
 pub mod rpc;
-pub mod shape;
 pub(crate) mod sudo;
 pub mod target;
 pub(crate) mod zone;

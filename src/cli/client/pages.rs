@@ -1,12 +1,12 @@
 //! Pagination over the results of `list_items` and `scan_items`.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use super::item::TypedItem;
+use super::item::{Text, TypedItem};
 use super::rpc::Client;
-use super::shape::Item;
 use crate::failure::Failure;
 use roundel_base::limit;
+use roundel_service::method::bucket::{Item, Page};
 
 /// Selects the items to page through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,15 +23,6 @@ struct Params<'a> {
     limit: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<&'a str>,
-}
-
-/// A [`super::shape::Page`] whose items keep their type.
-#[derive(Deserialize)]
-struct TypedPage {
-    items: Vec<TypedItem>,
-    next: Option<String>,
-    #[serde(default)]
-    degraded: bool,
 }
 
 /// A cursor over the pages of a list or a scan.
@@ -63,13 +54,7 @@ impl Pages {
     ///
     /// # Errors
     /// Fails if the call fails. Calling again retries the same page.
-    pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<Item>>, Failure> {
-        let items = self.next_typed(client).await?;
-        Ok(items.map(|items| items.into_iter().map(Item::from).collect()))
-    }
-
-    /// Like [`Pages::next`], but keeps the types of merged values.
-    pub(crate) async fn next_typed(
+    pub(crate) async fn next(
         &mut self,
         client: &mut Client,
     ) -> Result<Option<Vec<TypedItem>>, Failure> {
@@ -85,13 +70,13 @@ impl Pages {
             Method::List => "list_items",
             Method::Scan => "scan_items",
         };
-        let mut page: TypedPage = client.call_as(name, &params).await?;
+        let mut page: Page<Item<Text>> = client.call_as(name, &params).await?;
         page.items.truncate(self.remaining);
         self.remaining -= page.items.len();
-        self.degraded |= page.degraded;
+        self.degraded |= page.degraded == Some(true);
         // A cursor that does not advance would request the same page forever.
         self.done = page.next.is_none() || page.next == self.after;
         self.after = page.next;
-        Ok(Some(page.items))
+        Ok(Some(page.items.into_iter().map(Into::into).collect()))
     }
 }

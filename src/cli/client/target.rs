@@ -16,7 +16,6 @@ use super::credential::Credential;
 use super::login::{Board, Login};
 pub use super::rings::{Found, choose};
 use super::rpc::Client;
-use super::shape::ClusterState;
 use super::zone;
 use crate::failure::{Failure, Kind};
 use crate::output::out::note;
@@ -75,10 +74,8 @@ async fn has_local_board(args: &ClientArgs) -> bool {
     let (Ok(Ok(_)), Some(wanted)) = (&connected, &args.cluster) else {
         return matches!(connected, Ok(Ok(_)));
     };
-    let mut local = Client::new(LOCAL);
-    let no_params = serde_json::json!({});
-    let state = local.call_as::<ClusterState, _>("get_cluster_state", &no_params);
-    !(state.await).is_ok_and(|it| it.cluster.name != wanted.as_str())
+    let cluster = Client::new(LOCAL).cluster().await;
+    !cluster.is_ok_and(|it| it.name != wanted.as_str())
 }
 
 /// Like [`connect`], but ignores the stored login.

@@ -2,22 +2,25 @@
 
 use std::io::{self, Write};
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use super::{LIST_KEYS, call, connect};
 use crate::client::args::{ClientArgs, Consistency};
 use crate::client::feed::{Feed, Watched};
-use crate::client::shape::present;
+use crate::client::rpc::Parsed;
 use crate::failure::{Failure, Kind};
-use crate::get::{one_line, print_value};
+use crate::get::print_value;
 use crate::list::format_value;
-use crate::output::out::{Out, counted, escaped, note, shortened};
+use crate::output::out::{Out, counted, escaped, note, one_line, shortened};
 use crate::put::PutValue;
 use crate::site::report;
 use crate::value::{self, ReadOptions};
 use roundel_base::limit;
+use roundel_council::entry::Decided;
+use roundel_council::page::{EntryView, Listing};
+use roundel_service::method::watch::Changes;
 
 /// Arguments of `roundel council put`.
 #[derive(Debug, clap::Args)]
@@ -120,57 +123,43 @@ struct Params<'a> {
     consistency: Option<Consistency>,
 }
 
-/// A key with its holder and value, or its removal.
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
-struct Entry {
-    key: String,
-    #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    value: Option<Box<RawValue>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value_base64: Option<String>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    removed: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    by: Option<String>,
-    version: u64,
-}
-
-#[derive(Deserialize)]
-struct Page {
-    items: Vec<Entry>,
-    next: Option<String>,
-}
-
-impl Entry {
-    /// Prints the entry on one line. In a pipe, tabs separate the key, the holder and the value.
-    fn print(&self, client: &ClientArgs, out: &mut Out) -> io::Result<()> {
-        if client.json {
-            return writeln!(out, "{}", one_line(&serde_json::to_string(self)?));
-        }
-        let key = escaped(&self.key);
-        let by = escaped(self.by.as_deref().unwrap_or_default());
-        let value = match self.removed {
-            true => "removed".to_owned(),
-            false => format_value(self.value.as_deref(), self.value_base64.as_deref()),
-        };
-        let line = match out.is_terminal {
-            true => shortened(&format!("{key:<24}  {by:<16}  {value}"), out.width()),
-            false => format!("{key}\t{by}\t{value}"),
-        };
-        writeln!(out, "{line}")
+/// Prints the entry on one line. In a pipe, tabs separate the key, the holder and the value.
+fn print(entry: &EntryView, client: &ClientArgs, out: &mut Out) -> io::Result<()> {
+    if client.json {
+        return writeln!(out, "{}", one_line(&serde_json::to_string(entry)?));
     }
+    let key = escaped(&entry.key);
+    let by = escaped(entry.by.as_deref().unwrap_or_default());
+    let value = match entry.removed {
+        true => "removed".to_owned(),
+        false => format_value(entry.value.as_deref(), entry.value_base64.as_deref()),
+    };
+    let line = match out.is_terminal {
+        true => shortened(&format!("{key:<24}  {by:<16}  {value}"), out.width()),
+        false => format!("{key}\t{by}\t{value}"),
+    };
+    writeln!(out, "{line}")
 }
 
-impl Watched for Entry {
+impl Watched for EntryView {
     const METHOD: &str = "watch_entries";
+    type Result = Listing;
+
+    fn changes(page: Listing) -> Changes<Self> {
+        Changes {
+            items: page.items,
+            since: page.since.unwrap_or(page.height),
+            whole: page.whole == Some(true),
+            next: page.next,
+        }
+    }
 
     fn removal(key: String, since: u64) -> Self {
-        Entry {
+        EntryView {
             key,
             removed: true,
             version: since,
-            ..Entry::default()
+            ..EntryView::default()
         }
     }
 
@@ -196,8 +185,9 @@ pub(super) async fn put(args: &PutArgs, out: &mut Out) -> Result<(), Failure> {
         expect: (args.new || args.expect.is_some()).then_some(args.expect),
         ..Params::default()
     };
-    let result = call(&mut connect(&args.client).await?, "put_entry", &params).await?;
-    report(&result, &decision(&result), &args.client, out)
+    let board = &mut connect(&args.client).await?;
+    let Parsed { typed, json } = call(board, "put_entry", &params).await?;
+    report(&json, &decision(&typed), &args.client, out)
 }
 
 /// Prints a value.
@@ -212,7 +202,7 @@ pub(super) async fn get(args: &GetArgs, out: &mut Out) -> Result<(), Failure> {
         let result: Box<RawValue> = call(board, "get_entry", &params).await?;
         return Ok(writeln!(out, "{}", one_line(result.get()))?);
     }
-    let entry: Entry = call(board, "get_entry", &params).await?;
+    let entry: EntryView = call(board, "get_entry", &params).await?;
     let (json, base64) = (entry.value.as_deref(), entry.value_base64.as_deref());
     print_value(json, base64, args.raw, "council get", board.address(), out)
 }
@@ -224,11 +214,12 @@ pub(super) async fn remove(args: &RemoveArgs, out: &mut Out) -> Result<(), Failu
         expect: args.expect.map(Some),
         ..Params::default()
     };
-    let result: Value = call(&mut connect(&args.client).await?, "remove_entry", &params).await?;
-    let is_removed = result["removed"] == true;
+    let board = &mut connect(&args.client).await?;
+    let result: Parsed<Decided> = call(board, "remove_entry", &params).await?;
+    let is_removed = result.typed.removed == Some(true);
     if is_removed || args.client.json {
-        let text = format!("removed {}: {}", args.key, decision(&result));
-        report(&result, &text, &args.client, out)?;
+        let text = format!("removed {}: {}", args.key, decision(&result.typed));
+        report(&result.json, &text, &args.client, out)?;
     }
     if is_removed {
         return Ok(());
@@ -247,9 +238,9 @@ pub(super) async fn list(args: &ListArgs, out: &mut Out) -> Result<(), Failure> 
     }
     while count < count_max {
         params["limit"] = (count_max - count).min(limit::PAGE_ITEMS_MAX).into();
-        let page: Page = call(board, "list_entries", &params).await?;
+        let page: Listing = call(board, "list_entries", &params).await?;
         for entry in &page.items {
-            entry.print(&args.client, out)?;
+            print(entry, &args.client, out)?;
         }
         count += page.items.len();
         // A cursor that does not advance would request the same page forever.
@@ -267,19 +258,19 @@ pub(super) async fn list(args: &ListArgs, out: &mut Out) -> Result<(), Failure> 
 
 /// Prints changes until the process is terminated.
 pub(super) async fn watch(args: &WatchArgs, out: &mut Out) -> Result<(), Failure> {
-    let mut feed = Feed::<Entry>::connect(&args.client, &args.prefix, false).await?;
+    let mut feed = Feed::<EntryView>::connect(&args.client, &args.prefix, false).await?;
     loop {
         for entry in feed.next().await? {
-            entry.print(&args.client, out)?;
+            print(&entry, &args.client, out)?;
         }
         out.flush()?;
     }
 }
 
 /// Describes the decision of a change. A site that has caught up does not know the signers.
-fn decision(result: &Value) -> String {
-    let agreed = format!("agreed at height {}", result["version"]);
-    match result["signers"].as_u64().zip(result["sites"].as_u64()) {
+fn decision(result: &Decided) -> String {
+    let agreed = format!("agreed at height {}", result.version);
+    match result.signers.zip(result.sites) {
         Some((signers, sites)) => format!("{agreed} by {signers} of {}", counted(sites, "site")),
         None => agreed,
     }

@@ -1,14 +1,16 @@
 //! `roundel council found`, `join`, `admit`, `dismiss`, `agree`, `resume` and `leave`.
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::status::Council;
-use super::{call, connect};
+use super::{call, connect, status};
 use crate::client::args::ClientArgs;
+use crate::client::rpc::Parsed;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
 use crate::site::report;
 use roundel_base::id::Id;
+use roundel_council::membership::{Founded, Moved};
 
 const MOVE_COUNCIL: &str = "move_council";
 
@@ -79,10 +81,10 @@ pub(super) struct LeaveArgs {
 /// Founds a council. Only its id goes to standard output, for scripts.
 pub(super) async fn found(args: &FoundArgs, out: &mut Out) -> Result<(), Failure> {
     let params = args.name.as_ref().map_or(json!({}), |it| json!({"as": it}));
-    let result: Value = call(&mut connect(&args.client).await?, "found_council", &params).await?;
-    let id = result["id"].as_str().unwrap_or_default();
-    report(&result, id, &args.client, out)?;
-    let name = result["name"].as_str().unwrap_or_default();
+    let board = &mut connect(&args.client).await?;
+    let result: Parsed<Founded> = call(board, "found_council", &params).await?;
+    let Founded { id, name } = result.typed;
+    report(&result.json, &id, &args.client, out)?;
     let next = format!(
         "founded a council in which this site is {name}. Give this id to the owners of paired \
          sites, who run `roundel council join SITE ID`"
@@ -109,18 +111,19 @@ pub(super) async fn join(args: &JoinArgs, out: &mut Out) -> Result<(), Failure> 
 /// Opens a motion to admit a site, or to replace a member's boards with those of the site.
 pub(super) async fn admit(args: &AdmitArgs, out: &mut Out) -> Result<(), Failure> {
     let board = &mut connect(&args.client).await?;
-    let council = Council::fetch(board).await?;
+    let council = status::fetch(board).await?;
     let (site, name) = (&args.site, args.name.as_ref().unwrap_or(&args.site));
     let mut params = json!({"admit": site});
     if args.name.is_some() {
         params["as"] = json!(name);
     }
     let mut result: Value = call(board, MOVE_COUNCIL, &params).await?;
-    let replaces = council.is_member(name);
+    let replaces = status::is_member(&council, name);
     if let Some(members) = result.as_object_mut() {
         members.insert("replaces".to_owned(), replaces.into());
     }
-    report_motion(&result, &council.admission(name), &args.client, out)?;
+    let subject = status::admission(&council, name);
+    report_motion(&result, &subject, &args.client, out)?;
     if replaces {
         let warning = format!(
             "with this motion, the boards of the site {site} sign for {name} and hold its keys, \
@@ -143,7 +146,7 @@ pub(super) async fn dismiss(args: &DismissArgs, out: &mut Out) -> Result<(), Fai
 /// Agrees to a motion.
 pub(super) async fn agree(args: &AgreeArgs, out: &mut Out) -> Result<(), Failure> {
     let board = &mut connect(&args.client).await?;
-    let subject = Council::fetch(board).await?.subject(args.motion);
+    let subject = status::subject(&status::fetch(board).await?, args.motion);
     let result = call(board, MOVE_COUNCIL, &json!({"agree": args.motion})).await?;
     let subject = subject.as_deref().unwrap_or("change the members");
     report_motion(&result, subject, &args.client, out)
@@ -176,15 +179,22 @@ fn report_motion(
     client: &ClientArgs,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let number = &result["motion"];
-    if result["passed"] == true {
-        let text = format!("motion {number} to {subject} has passed");
+    let Ok(Moved::Counted {
+        motion,
+        passed,
+        agreed,
+        needed,
+    }) = Moved::deserialize(result)
+    else {
+        return report(result, &result.to_string(), client, out);
+    };
+    if passed {
+        let text = format!("motion {motion} to {subject} has passed");
         return report(result, &text, client, out);
     }
-    let (agreed, needed) = (&result["agreed"], &result["needed"]);
-    let text = format!("motion {number} to {subject} is open: {agreed} agreed, {needed} needed");
+    let text = format!("motion {motion} to {subject} is open: {agreed} agreed, {needed} needed");
     report(result, &text, client, out)?;
-    let next = format!("other members agree with `roundel council agree {number}`");
+    let next = format!("other members agree with `roundel council agree {motion}`");
     advise(&next, client);
     Ok(())
 }

@@ -13,9 +13,8 @@ use serde_json::value::RawValue;
 use super::{call, connect};
 use crate::client::args::ClientArgs;
 use crate::failure::{Failure, Kind};
-use crate::get::one_line;
 use crate::list::format_value;
-use crate::output::out::{Out, counted, escaped, note};
+use crate::output::out::{Out, counted, escaped, note, one_line};
 use crate::put::PutValue;
 use roundel_base::id::Id;
 use roundel_base::text::{self, TextError};
@@ -112,7 +111,7 @@ pub(super) fn verify(args: &VerifyArgs, out: &mut Out) -> Result<(), Failure> {
         let line = serde_json::to_string(&verified).expect("the statement is JSON");
         return Ok(writeln!(out, "{}", one_line(&line))?);
     }
-    let size = counted(entry.value.len() as u64, "byte");
+    let size = counted(entry.value.len(), "byte");
     let value = match (json, str::from_utf8(&entry.value)) {
         (Some(_), _) => format_value(json, None),
         (None, Ok(text)) => format!("{size} of text: {}", escaped(text)),

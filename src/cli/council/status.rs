@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{call, connect};
@@ -11,139 +10,96 @@ use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::output::out::{Out, Paint, counted, escaped, note};
 use crate::site::ago;
+use roundel_council::report::{CouncilState, CouncilView, MemberView};
 
 const GET_COUNCIL: &str = "get_council";
 
-/// The result of `get_council`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Council {
-    id: Option<String>,
-    /// The name of this site, while it is a member.
-    name: Option<String>,
-    /// The board of this ring that runs the council.
-    board: Option<String>,
-    height: Option<u64>,
-    needed: Option<u64>,
-    sites: Vec<Member>,
-    motions: Vec<Motion>,
-    /// Paired sites that have asked to join.
-    applicants: Vec<String>,
-    problem: Option<String>,
+pub(super) async fn fetch(board: &mut Client) -> Result<CouncilState, Failure> {
+    let view: CouncilView = call(board, GET_COUNCIL, &json!({})).await?;
+    Ok(view.state.unwrap_or_default())
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Member {
-    name: String,
-    boards: u64,
-    linked: bool,
-    heard_ago_s: Option<u64>,
-    entries: u64,
-    /// The evidence that the site has signed conflicting messages.
-    lied: Option<Value>,
+pub(super) fn is_member(council: &CouncilState, name: &str) -> bool {
+    council.sites.iter().any(|site| site.name == name)
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Motion {
-    number: u64,
-    by: String,
-    admit: Option<String>,
-    /// The boards that would sign for the admitted site.
-    board_ids: Vec<String>,
-    dismiss: Option<String>,
-    agreed: Vec<String>,
-}
-
-impl Council {
-    pub(super) async fn fetch(board: &mut Client) -> Result<Self, Failure> {
-        call(board, GET_COUNCIL, &json!({})).await
-    }
-
-    pub(super) fn is_member(&self, name: &str) -> bool {
-        self.sites.iter().any(|site| site.name == name)
-    }
-
-    /// Describes the effect of admitting a site under this name, as a phrase to follow "to".
-    pub(super) fn admission(&self, name: &str) -> String {
-        match self.is_member(name) {
-            true => format!("replace the boards of the existing member {name}"),
-            false => format!("admit {name}"),
-        }
-    }
-
-    /// Describes the effect of an open motion, as a phrase to follow "to".
-    pub(super) fn subject(&self, number: u64) -> Option<String> {
-        let motion = self.motions.iter().find(|it| it.number == number)?;
-        let dismissal = || Some(format!("dismiss {}", motion.dismiss.as_ref()?));
-        let admission = motion.admit.as_ref().map(|name| self.admission(name));
-        admission.or_else(dismissal)
-    }
-
-    fn show_summary(&self, out: &mut Out) -> io::Result<()> {
-        let mut parts = vec![match &self.name {
-            Some(name) => format!("this site is {name}"),
-            None => "this site is not a member".to_owned(),
-        }];
-        parts.extend(self.height.map(|height| format!("height {height}")));
-        let sites = counted(self.sites.len() as u64, "site");
-        let quorum = |needed| format!("a change needs {needed} of {sites}");
-        parts.extend(self.needed.map(quorum));
-        parts.extend(self.board.as_ref().map(|it| format!("run by board {it}")));
-        writeln!(out, "{}", escaped(&parts.join("; ")))
-    }
-
-    fn show_members(&self, out: &mut Out) -> io::Result<()> {
-        let widths = self.sites.iter().map(|site| site.name.len());
-        let width = widths.max().unwrap_or_default();
-        for site in &self.sites {
-            let name = out
-                .paint
-                .strong(&format!("{:<width$}", escaped(&site.name)));
-            let contact = match self.name.as_ref() == Some(&site.name) {
-                true => "this site".to_owned(),
-                false => site.contact(out.paint),
-            };
-            let (boards, keys) = (counted(site.boards, "board"), counted(site.entries, "key"));
-            write!(out, "  {name}  {contact}; {boards}, {keys}")?;
-            if site.lied.is_some() {
-                write!(out, "; {}", out.paint.bad("signed conflicting messages"))?;
-            }
-            writeln!(out)?;
-        }
-        Ok(())
-    }
-
-    fn show_requests(&self, out: &mut Out) -> io::Result<()> {
-        for motion in &self.motions {
-            let (number, by, agreed) = (motion.number, &motion.by, motion.agreed.join(", "));
-            let subject = self.subject(number).unwrap_or_default();
-            let line = format!("motion {number} by {by}, to {subject}; agreed: {agreed}");
-            writeln!(out, "{}", escaped(&line))?;
-            for id in &motion.board_ids {
-                writeln!(out, "  board {}", escaped(id))?;
-            }
-            if self.name.iter().any(|own| !motion.agreed.contains(own)) {
-                writeln!(out, "  to agree: roundel council agree {number}")?;
-            }
-        }
-        for site in self.applicants.iter().map(|name| escaped(name)) {
-            writeln!(out, "{site} asks to join")?;
-            writeln!(out, "  to open a motion: roundel council admit {site}")?;
-        }
-        Ok(())
+/// Describes the effect of admitting a site under this name, as a phrase to follow "to".
+pub(super) fn admission(council: &CouncilState, name: &str) -> String {
+    match is_member(council, name) {
+        true => format!("replace the boards of the existing member {name}"),
+        false => format!("admit {name}"),
     }
 }
 
-impl Member {
-    /// Describes the contact with this site. Having no link is normal, as members pass messages on.
-    fn contact(&self, paint: Paint) -> String {
-        match (self.linked, self.heard_ago_s) {
-            (true, _) => paint.good("linked"),
-            (false, Some(seconds)) => format!("no direct link, last message {}", ago(seconds)),
-            (false, None) => paint.warn("no direct link, no message yet"),
+/// Describes the effect of an open motion, as a phrase to follow "to".
+pub(super) fn subject(council: &CouncilState, number: u64) -> Option<String> {
+    let motion = council.motions.iter().find(|it| it.number == number)?;
+    let dismissal = || Some(format!("dismiss {}", motion.dismiss.as_ref()?));
+    let admission = motion.admit.as_ref().map(|name| admission(council, name));
+    admission.or_else(dismissal)
+}
+
+fn show_summary(council: &CouncilState, out: &mut Out) -> io::Result<()> {
+    let mut parts = vec![match &council.name {
+        Some(name) => format!("this site is {name}"),
+        None => "this site is not a member".to_owned(),
+    }];
+    parts.extend(council.height.map(|height| format!("height {height}")));
+    let sites = counted(council.sites.len(), "site");
+    let quorum = |needed| format!("a change needs {needed} of {sites}");
+    parts.extend(council.needed.map(quorum));
+    parts.push(format!("run by board {}", council.board));
+    writeln!(out, "{}", escaped(&parts.join("; ")))
+}
+
+fn show_members(council: &CouncilState, out: &mut Out) -> io::Result<()> {
+    let widths = council.sites.iter().map(|site| site.name.len());
+    let width = widths.max().unwrap_or_default();
+    for site in &council.sites {
+        let name = out
+            .paint
+            .strong(&format!("{:<width$}", escaped(&site.name)));
+        let contact = match council.name.as_ref() == Some(&site.name) {
+            true => "this site".to_owned(),
+            false => contact(site, out.paint),
+        };
+        let boards = counted(site.boards.unwrap_or(0), "board");
+        let keys = counted(site.entries, "key");
+        write!(out, "  {name}  {contact}; {boards}, {keys}")?;
+        if site.lied.is_some() {
+            write!(out, "; {}", out.paint.bad("signed conflicting messages"))?;
         }
+        writeln!(out)?;
+    }
+    Ok(())
+}
+
+fn show_requests(council: &CouncilState, out: &mut Out) -> io::Result<()> {
+    for motion in &council.motions {
+        let (number, by, agreed) = (motion.number, &motion.by, motion.agreed.join(", "));
+        let subject = subject(council, number).unwrap_or_default();
+        let line = format!("motion {number} by {by}, to {subject}; agreed: {agreed}");
+        writeln!(out, "{}", escaped(&line))?;
+        for id in &motion.board_ids {
+            writeln!(out, "  board {}", escaped(id))?;
+        }
+        if council.name.iter().any(|own| !motion.agreed.contains(own)) {
+            writeln!(out, "  to agree: roundel council agree {number}")?;
+        }
+    }
+    for site in council.applicants.iter().map(|name| escaped(name)) {
+        writeln!(out, "{site} asks to join")?;
+        writeln!(out, "  to open a motion: roundel council admit {site}")?;
+    }
+    Ok(())
+}
+
+/// Describes the contact with this site. Having no link is normal, as members pass messages on.
+fn contact(member: &MemberView, paint: Paint) -> String {
+    match (member.linked, member.heard_ago_s) {
+        (true, _) => paint.good("linked"),
+        (false, Some(seconds)) => format!("no direct link, last message {}", ago(seconds)),
+        (false, None) => paint.warn("no direct link, no message yet"),
     }
 }
 
@@ -154,13 +110,14 @@ pub(super) async fn run(client: &ClientArgs, out: &mut Out) -> Result<(), Failur
         let result: Value = call(board, GET_COUNCIL, &json!({})).await?;
         return Ok(writeln!(out, "{result}")?);
     }
-    let council = Council::fetch(board).await?;
-    match &council.id {
+    let CouncilView { id, state } = call(board, GET_COUNCIL, &json!({})).await?;
+    let council = state.unwrap_or_default();
+    match &id {
         Some(id) => {
             writeln!(out, "council {}", escaped(id))?;
-            council.show_summary(out)?;
-            council.show_members(out)?;
-            council.show_requests(out)?;
+            show_summary(&council, out)?;
+            show_members(&council, out)?;
+            show_requests(&council, out)?;
         }
         None => note("this ring has no council; see `roundel council --help` to found or join one"),
     }

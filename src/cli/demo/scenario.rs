@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use super::board::{Board, LocalRing};
 use super::control_point::{self, Search};
 use super::narrator::Narrator;
-use crate::client::shape::{ClusterState, NodeStats};
+use crate::client::item::Found;
 use crate::failure::{Failure, Kind};
 use crate::file::sample;
 use crate::output::out::format_bytes;
+use roundel_service::method::stats::NodeStats;
 
 /// The number of keys written at the start.
 const KEYS: usize = 12;
@@ -144,11 +145,12 @@ async fn get(
     for (prefix, keys) in sets {
         for number in 0..*keys {
             let key = format!("{prefix}-{number}");
-            let got: Value = board.client.call_as("get", &json!({"key": key})).await?;
-            if got["value"] != value(prefix, number) {
+            let found: Found = board.client.call_as("get", &json!({"key": key})).await?;
+            let got = json!(found.value);
+            if got != value(prefix, number) {
                 return Err(unmet(format!(
-                    "{} returned {} for {key}, which is not the value that was written",
-                    board.name, got["value"]
+                    "{} returned {got} for {key}, which is not the value that was written",
+                    board.name
                 )));
             }
             count += 1;
@@ -269,19 +271,16 @@ async fn wait_for_ring(
     let board = ring.board(index);
     let deadline = Instant::now() + timeout;
     loop {
-        let state: ClusterState = board
-            .client
-            .call_as("get_cluster_state", &json!({}))
-            .await?;
-        let alive = state.cluster.nodes.iter().filter(|node| node.alive).count();
-        if alive == count && state.cluster.settled {
+        let cluster = board.client.cluster().await?;
+        let alive = cluster.nodes.iter().filter(|node| node.alive).count();
+        if alive == count && cluster.settled {
             return Ok(());
         }
         if Instant::now() >= deadline {
             return Err(unmet(format!(
                 "{} sees {alive} of {count} boards{}",
                 board.name,
-                if state.cluster.settled {
+                if cluster.settled {
                     ""
                 } else {
                     ", and the ring has not settled"
@@ -296,7 +295,7 @@ async fn wait_for_ring(
 async fn wait_for_repair(board: &mut Board, timeout: Duration) -> Result<(), Failure> {
     let deadline = Instant::now() + timeout;
     loop {
-        let stats: NodeStats = board.client.call_as("get_node_stats", &json!({})).await?;
+        let stats: NodeStats = board.client.fetch("get_node_stats").await?;
         if stats.under_replicated == 0 && stats.handover_pending == 0 {
             return Ok(());
         }

@@ -9,18 +9,20 @@ use std::io::Write;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::client::args::ClientArgs;
 use super::client::rpc::{Client, RpcError};
-use super::client::shape::{ClusterState, MediumState, NodeState, NodeStats};
-use super::client::target;
+use super::client::{roster, target};
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, Paint, escaped};
 use super::output::progress::Progress;
+use roundel_base::mount::Mount;
 use roundel_base::text::counted;
 use roundel_config::valid::PORT_DEFAULT;
 use roundel_runtime::probe::probe;
+use roundel_service::method::key::KeyState;
+use roundel_service::method::state::{Cluster, NetworkState, Node};
+use roundel_service::method::stats::NodeStats;
 
 mod network;
 
@@ -142,32 +144,31 @@ async fn interfaces(named: &[String], client: &mut Client) -> Vec<String> {
     if !named.is_empty() || !client.address().ip().is_loopback() {
         return named.to_vec();
     }
-    let config: Result<BoardConfig, RpcError> = client.call_as("get_node_config", &json!({})).await;
+    let config: Result<BoardConfig, RpcError> = client.fetch("get_node_config").await;
     config.map(|config| config.interfaces).unwrap_or_default()
 }
 
 /// Queries the board and returns the findings about it.
 async fn board_findings(client: &mut Client) -> Vec<Finding> {
-    let node: NodeState = match client.call_as("get_node_state", &json!({})).await {
-        Ok(node) => node,
+    let state = match client.node_state().await {
+        Ok(state) => state,
         Err(error) => return vec![unreachable_finding(&error)],
     };
-    if let Some(finding) = check_exclusion(client).await {
+    if roster::is_excluded(&state)
+        && let Some(finding) = check_exclusion(client).await
+    {
         return vec![finding];
     }
-    let mut findings = vec![check_state(&node, client)];
-    findings.extend(node.medium.as_ref().map(check_store));
+    let mut findings = vec![check_state(&state.node, client)];
+    findings.extend(state.medium.as_ref().map(check_store));
     let mut is_alone = false;
-    if let Ok(state) = client
-        .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
-        .await
-    {
-        is_alone = state.cluster.nodes.len() <= 1;
-        findings.push(check_neighbours(&state));
+    if let Ok(cluster) = client.cluster().await {
+        is_alone = cluster.nodes.len() <= 1;
+        findings.push(check_neighbours(&cluster));
     }
-    let stats = client.call_as("get_node_stats", &json!({})).await;
+    let stats = client.fetch("get_node_stats").await;
     let problems = stats.map_or_else(|_| Vec::new(), |it: NodeStats| it.problems);
-    if let Ok(network) = client.call_as("get_network_state", &json!({})).await {
+    if let Ok(network) = client.fetch("get_network_state").await {
         let has_revoked = is_alone && has_revoked(client).await;
         let isolation_remedy = is_alone.then_some(match problems.is_empty() {
             _ if has_revoked => {
@@ -181,7 +182,7 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
             }
             false => "see the problems listed below for the cause",
         });
-        findings.push(check_discovery(&node, &network, isolation_remedy));
+        findings.push(check_discovery(&state.node, &network, isolation_remedy));
     }
     let odd = |problem| Finding::odd(problem, "run `roundel status` for details");
     findings.extend(problems.into_iter().map(odd));
@@ -190,17 +191,15 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
 
 /// Returns the problem of a board that its ring refuses, which explains all other symptoms.
 async fn check_exclusion(client: &mut Client) -> Option<Finding> {
-    crate::client::shape::is_excluded(&client.call("get_node_state", &json!({})).await.ok()?)
-        .then_some(())?;
-    let stats: NodeStats = client.call_as("get_node_stats", &json!({})).await.ok()?;
+    let stats: NodeStats = client.fetch("get_node_stats").await.ok()?;
     let (fact, remedy) = stats.problems.first()?.split_once(". ")?;
     Some(Finding::bad(fact, remedy))
 }
 
 /// Returns whether the board knows of a revocation.
 async fn has_revoked(client: &mut Client) -> bool {
-    let state = client.call_as("get_key_state", &json!({})).await;
-    state.is_ok_and(|it: serde_json::Value| it["revoked"][0].is_string())
+    let state = client.fetch("get_key_state").await;
+    state.is_ok_and(|it: KeyState| !it.revoked.is_empty())
 }
 
 fn unreachable_finding(error: &RpcError) -> Finding {
@@ -225,7 +224,7 @@ fn unreachable_finding(error: &RpcError) -> Finding {
     Finding::bad(error.to_string(), next)
 }
 
-fn check_state(node: &NodeState, client: &Client) -> Finding {
+fn check_state(node: &Node, client: &Client) -> Finding {
     let name = node.name.as_deref().unwrap_or("a board");
     let found = format!(
         "{name} of cluster {} responds at {} (state: {})",
@@ -246,9 +245,9 @@ fn check_state(node: &NodeState, client: &Client) -> Finding {
     }
 }
 
-fn check_store(medium: &MediumState) -> Finding {
-    let found = format!("data is stored {}", medium.describe());
-    match medium.is_memory() {
+fn check_store(medium: &Mount) -> Finding {
+    let found = format!("data is stored {}", roster::describe_mount(medium));
+    match roster::is_memory(medium) {
         true => Finding::odd(
             found,
             "this data is lost when the power goes off; run `roundel status` to see why, or start \
@@ -258,9 +257,9 @@ fn check_store(medium: &MediumState) -> Finding {
     }
 }
 
-fn check_neighbours(state: &ClusterState) -> Finding {
-    let others = state.cluster.nodes.len().saturating_sub(1);
-    let online = state.cluster.nodes.iter().filter(|node| node.alive).count();
+fn check_neighbours(cluster: &Cluster) -> Finding {
+    let others = cluster.nodes.len().saturating_sub(1);
+    let online = cluster.nodes.iter().filter(|node| node.alive).count();
     let online = online.saturating_sub(1);
     match (others, online) {
         (0, _) => Finding::bad(
@@ -289,27 +288,10 @@ struct BoardConfig {
     interfaces: Vec<String>,
 }
 
-/// The result of `get_network_state`.
-#[derive(Debug, Deserialize)]
-struct NetworkState {
-    clusters: Vec<DiscoveredCluster>,
-}
-
-#[derive(Debug, Deserialize)]
-struct DiscoveredCluster {
-    name: String,
-    nodes: Vec<DiscoveredNode>,
-}
-
-#[derive(Debug, Deserialize)]
-struct DiscoveredNode {
-    hash: String,
-}
-
 /// Checks which boards this one has discovered. `isolation_remedy` is set if it is in a ring with
 /// none of them.
 fn check_discovery(
-    node: &NodeState,
+    node: &Node,
     network: &NetworkState,
     isolation_remedy: Option<&'static str>,
 ) -> Finding {
@@ -363,8 +345,9 @@ async fn network_findings(interfaces: &[String]) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
-    fn node(state: &str) -> NodeState {
+    fn node(state: &str) -> Node {
         serde_json::from_value(json!({"name": "attic", "cluster": "home", "hash": "aa",
             "addr": null, "port": null, "state": state}))
         .unwrap()
@@ -401,7 +384,7 @@ mod tests {
     #[test]
     fn store_in_memory_is_odd_and_on_disk_good() {
         let of = |device: &str, file_system: &str| {
-            check_store(&MediumState {
+            check_store(&Mount {
                 path: "/data/store".into(),
                 device: device.into(),
                 file_system: file_system.into(),
@@ -438,15 +421,9 @@ mod tests {
 
     #[test]
     fn level_depends_on_how_many_neighbours_are_online() {
-        let state = |alive: &[bool]| -> ClusterState {
-            let nodes: Vec<_> = alive
-                .iter()
-                .map(|alive| {
-                    json!({"name": "n", "hash": "x", "addr": null, "port": null,
-                    "state": "active", "alive": alive})
-                })
-                .collect();
-            serde_json::from_value(json!({"cluster": {"name": "home", "nodes": nodes}})).unwrap()
+        let state = |alive: &[bool]| -> Cluster {
+            let nodes = Vec::from_iter(alive.iter().map(|alive| json!({"alive": alive})));
+            serde_json::from_value(json!({"nodes": nodes})).unwrap()
         };
         assert_eq!(check_neighbours(&state(&[true])).level, Level::Bad);
         assert_eq!(check_neighbours(&state(&[true, false])).level, Level::Bad);

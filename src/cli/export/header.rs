@@ -2,9 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
-use serde_json::{Value, json};
 
 use crate::backup::{self, Header, Program};
 use crate::client::rpc::{Client, RpcError};
@@ -12,6 +11,7 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::counted;
 use crate::script::{MASK, METADATA};
 use roundel_base::time::WallTime;
+use roundel_service::program::show::{Exported, ProgramView};
 
 /// Data that every backup leaves out.
 const ALWAYS_OMITTED: [&str; 5] = [
@@ -22,13 +22,6 @@ const ALWAYS_OMITTED: [&str; 5] = [
     "notifications and an imported certificate",
 ];
 
-/// The result of `export_program`.
-#[derive(Deserialize)]
-struct Exported {
-    program: Program,
-    unreadable: u64,
-}
-
 /// Returns the header, and whether it holds the secrets of devices.
 ///
 /// # Errors
@@ -37,9 +30,9 @@ pub(super) async fn fetch(
     client: &mut Client,
     wants_secrets: bool,
 ) -> Result<(Header, bool), Failure> {
-    let mut exported = fetch_masked(client).await?;
+    let (mut program, mut unreadable) = fetch_masked(client).await?;
     let mut omitted: Vec<String> = ALWAYS_OMITTED.map(str::to_owned).into();
-    let devices = backup::entries(&exported.program, "devices").into_iter();
+    let devices = backup::entries(&program, "devices").into_iter();
     let masked_devices: Vec<String> = devices
         .filter(|it| it.get().contains(MASK))
         .map(name_of)
@@ -53,15 +46,15 @@ pub(super) async fn fetch(
             false => Err(String::new()),
         };
         match unmasked {
-            Ok(whole) => (exported, has_secrets) = (whole, true),
+            Ok(whole) => ((program, unreadable), has_secrets) = (whole, true),
             Err(why) => omitted.push(format!(
                 "the secrets of devices: {}{why}",
                 masked_devices.join(", ")
             )),
         }
     }
-    if exported.unreadable > 0 {
-        let definitions = counted(exported.unreadable, "definition");
+    if unreadable > 0 {
+        let definitions = counted(unreadable, "definition");
         omitted.push(format!(
             "{definitions} that this board's release is too old to read"
         ));
@@ -73,17 +66,15 @@ pub(super) async fn fetch(
         backup: backup::FORMAT,
         created: WallTime(now.as_millis() as u64).to_string(),
         omitted,
-        program: exported.program,
+        program,
     };
     Ok((header, has_secrets))
 }
 
-/// Fetches the program with its secrets masked.
-async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
-    let result = client
-        .call_as::<Program, _>("get_program", &json!({}))
-        .await;
-    let mut program = result
+/// Fetches the program with its secrets masked, and the number of unreadable definitions.
+async fn fetch_masked(client: &mut Client) -> Result<(Program, u64), Failure> {
+    let result = client.fetch::<Box<RawValue>>("get_program").await;
+    let result = result
         .map_err(Failure::from)
         .map_err(|failure| match failure.kind() {
             Kind::Unauthorised => failure.with_next(
@@ -92,9 +83,10 @@ async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
             ),
             _ => failure,
         })?;
-    program.remove("older");
-    let unreadable = program.remove("unreadable");
-    let unreadable = unreadable.and_then(|count| count.get().parse().ok());
+    let view: ProgramView = client.parse(&result)?;
+    // The lists are kept as they are, so that those of a later release are saved too.
+    let mut program: Program = client.parse(&result)?;
+    program.retain(|member, _| !matches!(member.as_str(), "older" | "unreadable"));
     for list in program.values_mut() {
         if let Ok(mut entries) = serde_json::from_str::<Vec<Program>>(list.get()) {
             for entry in &mut entries {
@@ -103,16 +95,14 @@ async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
             *list = to_raw_value(&entries).expect("the entries were parsed from JSON");
         }
     }
-    Ok(Exported {
-        program,
-        unreadable: unreadable.unwrap_or_default(),
-    })
+    Ok((program, view.unreadable))
 }
 
 /// Fetches the program with its secrets, which a remote client only gets over TLS.
-async fn fetch_unmasked(client: &mut Client) -> Result<Exported, RpcError> {
+async fn fetch_unmasked(client: &mut Client) -> Result<(Program, u64), RpcError> {
     let mut secure = client.confidential().await?;
-    secure.call_as("export_program", &json!({})).await
+    let exported: Exported = secure.fetch("export_program").await?;
+    Ok((secure.parse(&exported.program)?, exported.unreadable))
 }
 
 fn name_of(definition: &RawValue) -> String {

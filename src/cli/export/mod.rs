@@ -15,12 +15,13 @@ use super::client::pages::{Method, Pages};
 use super::client::rpc::Client;
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::file::state::{self, FileState};
-use super::output::out::{Out, counted, note};
+use super::file::state;
+use super::output::out::{Out, counted, note, one_line};
 use super::output::progress::Progress;
 use super::path::is_stream;
 use super::private;
 use file::{PendingExport, SaveOutcome};
+use roundel_service::file::bucket::FileSpace;
 
 /// Arguments of `roundel export`.
 #[derive(Debug, clap::Args)]
@@ -104,9 +105,9 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
         false => (None, false),
     };
-    let files = FileState::parse(state::fetch(&mut client).await.as_deref());
+    let files = state::space(&mut client).await;
     if let Some(header) = &mut header {
-        header.omitted.extend(files.omission());
+        header.omitted.extend(state::omission(&files));
     }
     let mut export = Export {
         files,
@@ -160,7 +161,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 /// An export in progress.
 struct Export {
     /// The ring's files, which no export contains.
-    files: FileState,
+    files: FileSpace,
     client: Client,
     pages: Pages,
     /// The backup header; `None` when only items are exported.
@@ -200,7 +201,7 @@ impl Export {
             writeln!(writer, "{}", line(header))?;
         }
         let mut progress = Progress::new("exporting", "items", None);
-        while let Some(mut items) = self.pages.next_typed(&mut self.client).await? {
+        while let Some(mut items) = self.pages.next(&mut self.client).await? {
             // Locks are skipped. A restored lock would have no holder, and would end the lease of
             // the next holder.
             items.retain(|item| !item.locked);
@@ -229,7 +230,7 @@ impl Export {
         let mut summary = json!({
             "file": file.to_string_lossy(), "items": self.items, "complete": !self.pages.degraded,
         });
-        if self.files.has_files() {
+        if state::has_files(&self.files) {
             summary["omitted_file_bytes"] = json!(self.files.bytes);
         }
         if let Some(header) = &self.header {
@@ -244,7 +245,7 @@ impl Export {
         let items = counted(self.items, "item");
         let Some(header) = &self.header else {
             note(&format!("{items} written"));
-            if let Some(files) = self.files.omission() {
+            if let Some(files) = state::omission(&self.files) {
                 note(&format!("not in the export: {files}"));
             }
             return;
@@ -261,10 +262,8 @@ impl Export {
     }
 }
 
-/// Serializes to one line of JSON. A raw value may have line breaks between tokens, where a space
-/// is equivalent.
+/// Serializes to one line of JSON.
 pub(crate) fn line(value: &impl serde::Serialize) -> String {
-    let text =
-        serde_json::to_string(value).expect("the header and the trailer have only string keys");
-    text.replace(['\n', '\r'], " ")
+    let text = serde_json::to_string(value);
+    one_line(&text.expect("the header and the trailer have only string keys"))
 }

@@ -211,7 +211,7 @@ impl<'a> Batch<'a> {
     pub(super) fn finish(self, verb: &str) -> Result<(), Failure> {
         let Some(first) = self.first_failure else {
             if !self.withheld.is_empty() {
-                let files = counted(self.withheld.len() as u64, "file");
+                let files = counted(self.withheld.len(), "file");
                 return Err(replace::not_replaced(&files));
             }
             return self.output_error.map_or(Ok(()), |error| Err(error.into()));

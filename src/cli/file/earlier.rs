@@ -1,11 +1,13 @@
 //! The option `--as-of`, which several verbs share.
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::session::{Earlier, failure_of};
 use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::output::out::{escaped, note};
+use roundel_service::file::history::method::HistoryView;
 
 /// Says that an earlier state may be inexact.
 pub(super) const THINNED: &str = "some file was written so often in that hour that its version of \
@@ -37,23 +39,20 @@ impl EarlierArgs {
 
 /// Returns the milliseconds since 1970 of a time as the user typed it, and prints it after `label`.
 pub(crate) async fn resolve(client: &mut Client, label: &str, text: &str) -> Result<u64, Failure> {
-    let result = call(client, "get_history", json!({"time": text})).await?;
-    let time = &result["time"];
-    note(&format!(
-        "{label} {}",
-        escaped(time["text"].as_str().unwrap_or_default())
-    ));
-    time["time_ms"]
-        .as_u64()
-        .ok_or_else(|| Failure::failed("the board sent an invalid time"))
+    let state: HistoryView = call(client, "get_history", json!({"time": text})).await?;
+    let time = state
+        .time
+        .ok_or_else(|| Failure::failed("the board sent an invalid time"))?;
+    note(&format!("{label} {}", escaped(&time.text)));
+    Ok(time.time_ms)
 }
 
-/// Calls a method for history. Members that are null are left out.
-pub(crate) async fn call(
+/// Calls a method whose errors name their own next step. Members that are null are left out.
+pub(crate) async fn call<T: DeserializeOwned>(
     client: &mut Client,
     method: &str,
     mut params: Value,
-) -> Result<Value, Failure> {
+) -> Result<T, Failure> {
     if let Some(members) = params.as_object_mut() {
         members.retain(|_, value| !value.is_null());
     }

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::earlier::{call, resolve};
 use super::location::Location;
-use super::undo::repeat;
-use super::warning::{self, warnings};
+use super::undo::{repeat, sum};
+use super::warning;
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::client::target;
@@ -15,6 +15,8 @@ use crate::failure::Failure;
 use crate::output::out::{Out, counted, escaped, format_bytes, note};
 use crate::remove::ask;
 use roundel_base::time::WallTime;
+use roundel_service::file::history::method::{BucketHistory, HistoryView};
+use roundel_service::file::history::undo::Purged;
 
 /// The hours with changes that are shown without `--changes`.
 const HOURS_SHOWN: usize = 12;
@@ -134,15 +136,15 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         ));
     }
     let client = &mut target::connect(&args.client).await?;
-    let mut state = call(client, "get_history", json!({"bucket": bucket})).await?;
+    let mut state = warning::fetch(client, bucket.as_deref()).await?;
+    let row = warning::first(&state);
     // The owner must not decide on a count that lacks the last hour.
     let is_asked = !args.yes && stdin().is_terminal();
-    let drops = args.purge || is_shorter(&state, &args);
-    let row_has_undo = state["buckets"][0]["unwanted_after_ms"].is_u64();
+    let drops = args.purge || is_shorter(&row, &args);
     let needs_count = args.changes
         || args.by.is_some()
         || args.forget_normal
-        || (drops && (is_asked || !warnings(&state["buckets"][0]).is_empty() || row_has_undo))
+        || (drops && (is_asked || !row.warnings.is_empty() || row.unwanted_after_ms.is_some()))
         || (args.dismiss && is_asked);
     if let Some(bucket) = bucket.as_deref().filter(|_| needs_count) {
         state = warning::fresh_state(client, bucket).await?;
@@ -150,26 +152,26 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if let Some(bucket) = bucket.as_deref().filter(|_| args.purge) {
         purge(client, bucket, &args).await?;
     } else if is_change {
-        confirm_change(&state, &args, is_asked)?;
+        confirm_change(&warning::first(&state), &args, is_asked)?;
         let params = json!({"bucket": bucket, "default": args.default, "keep_s": args.keep,
             "warn": warn, "dismiss": args.dismiss, "now": args.now, "as_of": args.as_of,
             "force": args.force.then_some(true), "normal": normal});
-        call(client, "set_history", params).await?;
+        call::<Value>(client, "set_history", params).await?;
     }
     if is_change || args.purge {
         state = warning::counted_state(client, bucket.as_deref()).await?;
     }
     if args.client.json {
-        return Ok(writeln!(out, "{state}")?);
+        return Ok(writeln!(out, "{}", state.json)?);
     }
-    show(&state, bucket.as_deref(), out)?;
+    show(&state.typed, bucket.as_deref(), out)?;
     let hours_max = if args.changes {
         usize::MAX
     } else {
         HOURS_SHOWN
     };
-    if args.changes || out.is_terminal || !warnings(&state["buckets"][0]).is_empty() {
-        for line in warning::changes(&state, hours_max) {
+    if args.changes || out.is_terminal || !warning::first(&state).warnings.is_empty() {
+        for line in warning::changes(&state.typed, hours_max) {
             writeln!(out, "  {line}")?;
         }
     }
@@ -186,14 +188,11 @@ fn parse_bucket(text: &str) -> Result<String, Failure> {
 }
 
 /// A shorter time drops old versions, like a purge.
-fn is_shorter(state: &Value, args: &Args) -> bool {
-    args.bucket.is_some()
-        && args.keep.is_some()
-        && args.keep < state["buckets"][0]["keep_s"].as_u64()
+fn is_shorter(row: &BucketHistory, args: &Args) -> bool {
+    args.bucket.is_some() && args.keep.is_some_and(|keep_s| keep_s < row.keep_s)
 }
 
-fn confirm_change(state: &Value, args: &Args, is_asked: bool) -> Result<(), Failure> {
-    let row = &state["buckets"][0];
+fn confirm_change(row: &BucketHistory, args: &Args, is_asked: bool) -> Result<(), Failure> {
     if let Some(keep_s @ 1..DAY_S) = args.keep.filter(|_| is_asked) {
         ask(&format!(
             "Keep old files for only {}? (Months are written as 6mo.)",
@@ -201,10 +200,10 @@ fn confirm_change(state: &Value, args: &Args, is_asked: bool) -> Result<(), Fail
         ))?;
     }
     // A script that sets up a bucket makes the first choice, and has nobody to ask.
-    if is_shorter(state, args) && (is_asked || (!args.yes && row["chosen"] != false)) {
+    if is_shorter(row, args) && (is_asked || (!args.yes && row.chosen)) {
         ask("Keep old versions for a shorter time? Those that are older are dropped for good.")?;
     }
-    if args.dismiss && args.as_of.is_none() && is_asked && warnings(row).len() > 1 {
+    if args.dismiss && args.as_of.is_none() && is_asked && row.warnings.len() > 1 {
         warning::advice(row).iter().for_each(|it| note(it));
         ask("Accept all these changes?")?;
     }
@@ -217,22 +216,21 @@ async fn purge(client: &mut Client, bucket: &str, args: &Args) -> Result<(), Fai
     if let Some(text) = &args.written_after {
         params["written_after"] = resolve(client, "written after", text).await?.into();
     }
-    let describe = |([versions, bytes], last): ([u64; 2], Value)| {
-        format!(
-            "{} ({}){}",
-            counted(versions, "old version"),
-            format_bytes(bytes),
-            warning::by(&last)
-        )
+    let mut describe = async |is_applied| {
+        let position = |it: &Purged| (it.versions, it.next.clone());
+        let steps = repeat(client, "purge_history", &params, is_applied, position).await?;
+        let versions = counted(sum(&steps, |it| it.versions), "old version");
+        let bytes = format_bytes(sum(&steps, |it| it.bytes));
+        let by = steps.last().map(|it| warning::by(&it.by));
+        Ok::<_, Failure>(format!("{versions} ({bytes}){}", by.unwrap_or_default()))
     };
-    let step = ("purge_history", ["versions", "bytes"]);
     if !args.yes {
-        let versions = describe(repeat(client, step, &params, false).await?);
+        let versions = describe(false).await?;
         ask(&format!(
             "Drop {versions} of ring:{bucket}? This cannot be undone."
         ))?;
     }
-    let versions = describe(repeat(client, step, &params, true).await?);
+    let versions = describe(true).await?;
     note(&format!(
         "dropped {versions}; the space is freed later, while all boards are online"
     ));
@@ -246,14 +244,13 @@ fn format_keep(seconds: u64) -> String {
     counted(seconds / length, name)
 }
 
-fn show(state: &Value, bucket: Option<&str>, out: &mut Out) -> Result<(), Failure> {
-    let rows = state["buckets"].as_array().map_or(&[][..], Vec::as_slice);
-    for row in rows {
+fn show(state: &HistoryView, bucket: Option<&str>, out: &mut Out) -> Result<(), Failure> {
+    for row in &state.buckets {
         writeln!(out, "{}", describe(row))?;
     }
-    let text = match (state["default_keep_s"].as_u64(), bucket) {
-        (_, Some(_)) if !rows.is_empty() => return Ok(()),
-        (None, _) if state["raised"] == false => {
+    let text = match (state.default_keep_s, bucket) {
+        (_, Some(_)) if !state.buckets.is_empty() => return Ok(()),
+        (None, _) if !state.raised => {
             "no bucket has a trash until every board is online and has finished its update; see \
              `roundel nodes`"
                 .to_owned()
@@ -268,46 +265,40 @@ fn show(state: &Value, bucket: Option<&str>, out: &mut Out) -> Result<(), Failur
     Ok(writeln!(out, "{text}")?)
 }
 
-fn describe(row: &Value) -> String {
-    let number = |value: &Value| value.as_u64().unwrap_or(0);
-    let text = |value: &Value| escaped(value.as_str().unwrap_or_default());
-    let name = format!("ring:{}", text(&row["name"]));
-    let mut lines = vec![match number(&row["keep_s"]) {
+fn describe(row: &BucketHistory) -> String {
+    let name = format!("ring:{}", escaped(&row.name));
+    let mut lines = vec![match row.keep_s {
         0 => format!("{name} keeps no removed or replaced files"),
         keep_s => format!(
             "{name} keeps removed and replaced files for {}",
             format_keep(keep_s)
         ),
     }];
-    lines.push(match row["protected"] == true {
+    lines.push(match row.protected {
         true => format!(
             "{} ({}) at the last count; complete since {} UTC",
-            counted(number(&row["versions"]), "old version"),
-            format_bytes(number(&row["bytes"])),
-            WallTime(number(&row["oldest_ms"]) + 999)
+            counted(row.versions, "old version"),
+            format_bytes(row.bytes),
+            WallTime(row.oldest_ms + 999)
         ),
         false => "not yet protected: its files are still being added to the history".to_owned(),
     });
     lines.extend(
-        (row["versioning"] != "off")
-            .then(|| format!("S3 versioning is {}", text(&row["versioning"]))),
+        (row.versioning != "off").then(|| format!("S3 versioning is {}", escaped(&row.versioning))),
     );
-    lines.extend((row["warn"] == false).then(|| "large changes cause no warning".to_owned()));
-    lines.extend(
-        row["error"]
-            .as_str()
-            .map(|it| format!("the last count failed: {}", escaped(it))),
-    );
-    lines.extend((number(&row["numbered"]) > 0).then(|| {
+    lines.extend((!row.warn).then(|| "large changes cause no warning".to_owned()));
+    let error = row.error.as_deref().map(escaped);
+    lines.extend(error.map(|it| format!("the last count failed: {it}")));
+    lines.extend((row.numbered > 0).then(|| {
         format!(
             "S3 versioning keeps {} ({}) without a time limit; `roundel history {name} --purge \
              --versions` drops all old versions",
-            counted(number(&row["numbered"]), "old version"),
-            format_bytes(number(&row["numbered_bytes"]))
+            counted(row.numbered, "old version"),
+            format_bytes(row.numbered_bytes)
         )
     }));
-    lines.extend(row["normal"].as_array().into_iter().flatten().map(|it| {
-        let (by, files) = (warning::by(it), counted(number(&it["files_max"]), "file"));
+    lines.extend(row.normal.iter().map(|it| {
+        let (by, files) = (warning::by(&it.by), counted(it.files_max, "file"));
         format!("normal: the usual changes{by}, of up to {files}; --forget-normal warns again")
     }));
     lines.extend(warning::advice(row));

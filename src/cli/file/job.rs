@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use hyper::Method;
 use hyper::header::{HeaderValue, IF_MATCH};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::timeout;
 
 use super::destination::{Destination, PartFile};
@@ -20,6 +20,7 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::Out;
 use crate::path::is_stream;
 use roundel_base::object::ObjectName;
+use roundel_service::file::method::{self, RemovedFile};
 
 /// The work on one file.
 #[derive(Clone, Debug)]
@@ -128,13 +129,10 @@ impl Job {
                 Ok(done(self.size, old.is_some()))
             }
             Action::Remove => match session.call("remove_object", &params).await {
-                Ok(result) => {
-                    let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
-                    Ok(match result["removed"] == false {
-                        true => Outcome::Unchanged,
-                        false => done(self.size, false),
-                    })
-                }
+                Ok(result) => Ok(match serde_json::from_str(result.get()) {
+                    Ok(RemovedFile { removed: false, .. }) => Outcome::Unchanged,
+                    _ => done(self.size, false),
+                }),
                 Err(failure) if failure.kind() == Kind::NotFound => Ok(Outcome::Unchanged),
                 Err(failure) => Err(failure),
             },
@@ -227,9 +225,9 @@ async fn remove_original(
     name: &ObjectName,
     copy: &str,
 ) -> Result<(), Failure> {
-    let copy: Value = serde_json::from_str(copy).unwrap_or_default();
-    let etag = HeaderValue::try_from(copy["etag"].to_string());
-    let etag = etag.map_err(|_| Failure::failed("the board sent an invalid entity tag"))?;
+    let copy = serde_json::from_str::<method::File>(copy).ok();
+    let etag = copy.and_then(|it| HeaderValue::try_from(format!("\"{}\"", it.etag)).ok());
+    let etag = etag.ok_or_else(|| Failure::failed("the board sent an invalid entity tag"))?;
     let mut delete = request(Method::DELETE, name);
     delete.headers_mut().insert(IF_MATCH, etag);
     // One board of two that serves alone may then check the condition by itself.

@@ -2,19 +2,22 @@
 
 use std::io::Write;
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::earlier::{self, EarlierArgs};
-use super::listing::{Entry, Listing};
+use super::listing::Listing;
 use super::location::{Location, SCHEME};
 use super::session::Session;
-use super::state::{self, FileState};
+use super::state;
 use super::undo::never_existed;
 use crate::client::args::ClientArgs;
+use crate::client::rpc::Parsed;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, format_bytes, note};
 use roundel_base::mtime;
+use roundel_service::file::history::method::{FileVersion, Versions};
+use roundel_service::file::method::{Buckets, FileEntry};
+use roundel_service::file::total::Total;
 
 const FOR_KEYS: &str = "`roundel ls` lists files, as in `roundel ls ring:BUCKET`; to list keys, \
     use `roundel scan` or `roundel scan --prefix PREFIX`";
@@ -57,11 +60,6 @@ pub(crate) struct Args {
     pub(crate) client: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct Buckets {
-    buckets: Vec<Value>,
-}
-
 /// Prints the listing page by page.
 ///
 /// # Errors
@@ -93,8 +91,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         lines: 0,
     };
     if !args.client.json && location.as_ref().is_none_or(|it| it.key.is_empty()) {
-        let files = FileState::parse(state::fetch(session.client()).await.as_deref());
-        files.unfinished().inspect(|text| note(text));
+        let files = state::space(session.client()).await;
+        state::unfinished(&files).inspect(|text| note(text));
     }
     let Some(location) = location else {
         return list_buckets(&mut session, &mut printer).await;
@@ -146,15 +144,16 @@ async fn list_versions(
         let mut params =
             json!({"bucket": location.bucket.as_str(), member: text, "removed": is_removed});
         loop {
-            let page = earlier::call(session.client(), "list_versions", params.clone()).await?;
-            session.note_synced(&page);
-            for row in page["versions"].as_array().into_iter().flatten() {
-                printer.version(row, is_removed)?;
+            let Parsed::<Versions> { typed: page, json } =
+                earlier::call(session.client(), "list_versions", params.clone()).await?;
+            session.note_synced(page.synced_ms);
+            for (index, row) in page.versions.iter().enumerate() {
+                printer.version(row, &json["versions"][index], is_removed)?;
             }
-            if page["next"].as_str() <= params["after"].as_str() {
+            if page.next.as_deref() <= params["after"].as_str() {
                 break;
             }
-            params["after"] = page["next"].clone();
+            params["after"] = page.next.into();
         }
     }
     session.check_complete()?;
@@ -181,10 +180,8 @@ async fn has_existed(session: &mut Session, location: &Location) -> Result<bool,
         ("prefix", location.as_folder().key),
     ] {
         let params = json!({"bucket": location.bucket.as_str(), member: text, "limit": 1});
-        if text.is_empty()
-            || earlier::call(session.client(), "list_versions", params).await?["versions"][0]
-                .is_object()
-        {
+        let page = earlier::call::<Versions>(session.client(), "list_versions", params);
+        if text.is_empty() || !page.await?.versions.is_empty() {
             return Ok(true);
         }
     }
@@ -197,27 +194,20 @@ async fn list_buckets(session: &mut Session, printer: &mut Printer<'_>) -> Resul
         Kind::Failed => failure.with_next(FOR_KEYS),
         _ => failure,
     })?;
-    let Buckets { mut buckets } = serde_json::from_str(result.get())
+    let mut list: Parsed<Buckets> = serde_json::from_str(result.get())
         .map_err(|_| Failure::failed("the board sent an invalid list of buckets"))?;
-    for bucket in &mut buckets {
-        let access = match bucket["public"] == true {
-            true => "public",
-            false => "private",
-        };
-        let name = bucket["name"].as_str().unwrap_or_default().to_owned();
-        let detail = match printer.sum(&name, "", bucket).await {
+    for (index, bucket) in list.typed.buckets.iter().enumerate() {
+        let access = if bucket.public { "public" } else { "private" };
+        let row = &mut list.json["buckets"][index];
+        let detail = match printer.sum(&bucket.name, "", row).await {
             Some(size) if printer.out.is_terminal => format!("{access:>7}  {size:>10}"),
             Some(size) => format!("{access}\t{size}"),
             None => access.to_owned(),
         };
-        printer.line(
-            bucket,
-            bucket["time_ms"].as_i64(),
-            &detail,
-            &format!("{SCHEME}{name}"),
-        )?;
+        let name = format!("{SCHEME}{}", bucket.name);
+        printer.line(row, Some(bucket.time_ms as i64), &detail, &name)?;
     }
-    if buckets.is_empty() && !printer.json {
+    if list.typed.buckets.is_empty() && !printer.json {
         note("there are no buckets that you may read; to list keys and values, use `roundel scan`");
     }
     session.check_complete()
@@ -232,7 +222,7 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    fn file(&mut self, bucket: &str, entry: &Entry) -> Result<(), Failure> {
+    fn file(&mut self, bucket: &str, entry: &FileEntry) -> Result<(), Failure> {
         let object = json!({
             "bucket": bucket, "key": entry.key, "size": entry.size, "etag": entry.etag,
             "time_ms": entry.time_ms,
@@ -247,27 +237,26 @@ impl Printer<'_> {
         )
     }
 
-    fn version(&mut self, row: &Value, is_removed: bool) -> Result<(), Failure> {
-        let size = row["size"]
-            .as_u64()
-            .map_or("removed".to_owned(), |it| self.size(it));
-        let text = |member: &str| row[member].as_str().unwrap_or_default();
+    fn version(
+        &mut self,
+        row: &FileVersion,
+        json: &Value,
+        is_removed: bool,
+    ) -> Result<(), Failure> {
+        let size = row.size.map_or("removed".to_owned(), |it| self.size(it));
+        let version = escaped(&row.version);
         let (time, detail) = match (is_removed, self.out.is_terminal) {
-            (true, _) => (&row["removed_ms"], size),
-            (false, true) => (
-                &row["written_ms"],
-                format!("{size:>10}  {}", escaped(text("version"))),
-            ),
-            (false, false) => (
-                &row["written_ms"],
-                format!("{size}\t{}", escaped(text("version"))),
-            ),
+            (true, _) => (row.removed_ms, size),
+            (false, true) => (Some(row.written_ms), format!("{size:>10}  {version}")),
+            (false, false) => (Some(row.written_ms), format!("{size}\t{version}")),
         };
-        let author = row["author"]["text"]
-            .as_str()
-            .filter(|_| self.out.is_terminal && !is_removed);
-        let by = author.map(|it| format!("  (by {it})")).unwrap_or_default();
-        self.line(row, time.as_i64(), &detail, &format!("{}{by}", text("key")))
+        let name = match &row.author {
+            Some(by) if self.out.is_terminal && !is_removed => {
+                format!("{}  (by {})", row.key, by.text)
+            }
+            _ => row.key.clone(),
+        };
+        self.line(json, time.map(|it| it as i64), &detail, &name)
     }
 
     async fn folder(&mut self, bucket: &str, folder: &str) -> Result<(), Failure> {
@@ -287,13 +276,13 @@ impl Printer<'_> {
     async fn sum(&mut self, bucket: &str, prefix: &str, object: &mut Value) -> Option<String> {
         let client = self.summing.as_mut()?.client();
         let (mut params, mut bytes) = (json!({"bucket": bucket, "prefix": prefix}), 0_u64);
-        while let Ok(page) = client.call_as::<Value, _>("sum_objects", &params).await {
-            bytes = bytes.saturating_add(page["bytes"].as_u64().unwrap_or(0));
-            if page["next"].as_str() <= params["after"].as_str() {
+        while let Ok(page) = client.call_as::<Total, _>("sum_objects", &params).await {
+            bytes = bytes.saturating_add(page.bytes);
+            if page.next.as_deref() <= params["after"].as_str() {
                 object["size"] = bytes.into();
                 return Some(self.size(bytes));
             }
-            params["after"] = page["next"].clone();
+            params["after"] = page.next.into();
         }
         Some("?".to_owned())
     }

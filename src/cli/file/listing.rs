@@ -2,47 +2,13 @@
 
 use std::collections::VecDeque;
 
-use serde::Deserialize;
 use serde_json::json;
 
 use super::location::Location;
-use super::session::{Session, Stat};
+use super::session::Session;
 use crate::failure::Failure;
 use roundel_base::limit;
-
-/// A file in a listing.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub(super) struct Entry {
-    pub(super) key: String,
-    pub(super) size: u64,
-    pub(super) etag: String,
-    pub(super) time_ms: u64,
-    /// The file's own date, if that is not the time of its upload.
-    pub(super) modified_ms: Option<i64>,
-    /// The same, if it is before 1970.
-    pub(super) early_ms: Option<i64>,
-}
-
-impl Entry {
-    pub(super) fn stat(&self) -> Stat {
-        Stat {
-            size: self.size,
-            etag: self.etag.trim_matches('"').to_owned(),
-            ..Stat::default()
-        }
-    }
-}
-
-/// The result of `list_objects` for a bucket.
-#[derive(Debug, Deserialize)]
-pub(super) struct Page {
-    pub(super) objects: Vec<Entry>,
-    #[serde(default)]
-    pub(super) folders: Vec<String>,
-    next: Option<String>,
-    #[serde(default)]
-    thinned: u64,
-}
+use roundel_service::file::method::{FileEntry, FilePage};
 
 /// A cursor over the keys that start with the key of a location.
 #[derive(Debug)]
@@ -70,7 +36,7 @@ impl Listing {
     pub(super) async fn find(
         session: &mut Session,
         location: &Location,
-    ) -> Result<Option<Entry>, Failure> {
+    ) -> Result<Option<FileEntry>, Failure> {
         if location.is_folder() {
             return Ok(None);
         }
@@ -86,7 +52,7 @@ impl Listing {
         Ok(Listing::first(session, folder.as_folder()).await?.is_some())
     }
 
-    async fn first(session: &mut Session, prefix: Location) -> Result<Option<Entry>, Failure> {
+    async fn first(session: &mut Session, prefix: Location) -> Result<Option<FileEntry>, Failure> {
         let mut listing = Listing::new(&prefix, true);
         (listing.prefix, listing.page_size) = (prefix, 1);
         // A page of an earlier state may be empty although more follows.
@@ -99,7 +65,10 @@ impl Listing {
     }
 
     /// Fetches the next page. Returns `None` after the last one.
-    pub(super) async fn next(&mut self, session: &mut Session) -> Result<Option<Page>, Failure> {
+    pub(super) async fn next(
+        &mut self,
+        session: &mut Session,
+    ) -> Result<Option<FilePage>, Failure> {
         if self.is_done || self.prefix.key.len() > roundel_base::object::KEY_BYTES_MAX {
             return Ok(None);
         }
@@ -114,7 +83,7 @@ impl Listing {
         let result = session.list(params).await;
         let result = result.map_err(|failure| failure.at(&self.prefix.to_string()))?;
         // Callers remove the prefix, and loop until the cursor ends.
-        let is_valid = |page: &Page| {
+        let is_valid = |page: &FilePage| {
             page.objects.iter().all(|entry| entry.key.starts_with(key))
                 && (page.next.is_none() || page.next > self.after)
         };
@@ -138,8 +107,8 @@ impl Listing {
 #[derive(Debug)]
 pub(super) struct Files {
     listing: Listing,
-    held: Vec<Entry>,
-    ready: VecDeque<(Entry, bool)>,
+    held: Vec<FileEntry>,
+    ready: VecDeque<(FileEntry, bool)>,
 }
 
 impl Files {
@@ -155,7 +124,7 @@ impl Files {
     pub(super) async fn next(
         &mut self,
         session: &mut Session,
-    ) -> Result<Option<(Entry, bool)>, Failure> {
+    ) -> Result<Option<(FileEntry, bool)>, Failure> {
         while self.ready.is_empty() {
             let Some(page) = self.listing.next(session).await? else {
                 return Ok(self.held.pop().map(|entry| (entry, false)));
@@ -165,7 +134,7 @@ impl Files {
         Ok(self.ready.pop_front())
     }
 
-    fn push(&mut self, entry: Entry) {
+    fn push(&mut self, entry: FileEntry) {
         while let Some(held) = self.held.pop() {
             let rest = entry.key.strip_prefix(&held.key);
             if rest.is_some_and(|rest| rest < "/") {
@@ -194,7 +163,7 @@ mod tests {
         ) {
             let mut files = Files::below(&Location::parse("ring:abc", "").unwrap());
             for key in &keys {
-                files.push(Entry { key: key.clone(), ..Entry::default() });
+                files.push(FileEntry { key: key.clone(), ..FileEntry::default() });
             }
             let held = files.held.into_iter().map(|entry| (entry, false));
             let found: BTreeMap<_, _> =

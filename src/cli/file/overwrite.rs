@@ -3,13 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::OnceCell;
 
 use super::earlier::call;
 use super::session::Session;
 use super::source::Source;
+use super::warning;
 use roundel_base::object::{BucketName, ObjectName};
+use roundel_service::file::history::method::Versions;
 
 /// The rule for a target that exists with other content.
 #[derive(Clone, Debug, Default)]
@@ -56,25 +58,20 @@ impl Overwrite {
 
 /// Returns whether a bucket is known to keep removed and replaced files.
 pub(super) async fn has_trash(session: &mut Session, bucket: &BucketName) -> bool {
-    let params = json!({"bucket": bucket.as_str()});
-    let state = call(session.client(), "get_history", params).await;
-    state.is_ok_and(|state| state["buckets"][0]["keep_s"].as_u64() > Some(0))
+    let state = warning::fetch(session.client(), Some(bucket.as_str())).await;
+    state.is_ok_and(|state| warning::first(&state).keep_s > 0)
 }
 
 /// Returns whether the ring has the content of a local file as a version of `name`. That is so for
 /// an earlier download that nobody has changed. Dates prove nothing: a namesake may be older.
 async fn is_version_of(session: &mut Session, name: &ObjectName, path: &Path) -> Option<bool> {
     let params = json!({"bucket": name.bucket().as_str(), "key": name.key()});
-    let page = call(session.client(), "list_versions", params).await.ok()?;
+    let page: Versions = call(session.client(), "list_versions", params).await.ok()?;
     let mut local = Source::open(path).await.ok()?;
     let size = local.length()?;
-    let has_size = |version: &&Value| version["size"] == size;
-    let mut versions = page["versions"]
-        .as_array()?
-        .iter()
-        .filter(has_size)
-        .peekable();
-    versions.peek()?;
+    let mut versions = page.versions;
+    versions.retain(|it| it.size == Some(size));
+    versions.first()?;
     let md5 = local.md5().await.ok()?;
-    Some(versions.any(|version| version["etag"] == md5))
+    Some(versions.iter().any(|it| it.etag.as_ref() == Some(&md5)))
 }

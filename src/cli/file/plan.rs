@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::destination::Destination;
 use super::job::{Action, Job};
-use super::listing::{Entry, Files};
+use super::listing::Files;
 use super::location::Location;
 use super::meter::Amount;
 use super::resolve::Origin;
@@ -15,6 +15,7 @@ use super::spelling::path_of;
 use super::walk::{Found, Walk, shown};
 use crate::failure::Failure;
 use crate::output::progress::Progress;
+use roundel_service::file::method::FileEntry;
 use roundel_service::file::path::PATHS_MAX;
 
 /// Files to work on.
@@ -169,7 +170,7 @@ fn local_step(found: Found, to: &Location) -> Result<Step, Failure> {
 }
 
 fn stored_step(
-    entry: &Entry,
+    entry: &FileEntry,
     is_also_folder: bool,
     folder: &Location,
     target: &Target,
@@ -179,7 +180,7 @@ fn stored_step(
     let action = match target {
         Target::Local(root) => {
             let (root, relative) = (root.clone(), path_of(rest, is_also_folder));
-            Action::Download(Destination { root, relative }, Some(entry.stat()))
+            Action::Download(Destination { root, relative }, Some(entry.into()))
         }
         Target::Stored(to) => Action::Copy(to.name(rest)?),
         Target::Nowhere => Action::Remove,

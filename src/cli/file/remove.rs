@@ -13,9 +13,11 @@ use super::overwrite::has_trash;
 use super::plan::{Plan, Selection, Target};
 use super::session::Session;
 use crate::client::args::ClientArgs;
+use crate::client::rpc::Parsed;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, format_bytes, note};
 use crate::remove::confirm;
+use roundel_service::file::bucket::DroppedUploads;
 
 const FOR_KEYS: &str = "`roundel rm` removes files; to remove keys, use `roundel remove KEY` or \
     `roundel remove --prefix PREFIX`";
@@ -56,10 +58,10 @@ pub(crate) struct Args {
 
 async fn drop_uploads(session: &mut Session, json: bool, out: &mut Out) -> Result<(), Failure> {
     let result = session.call("drop_uploads", &json!({})).await?;
-    let result: serde_json::Value = serde_json::from_str(result.get()).unwrap_or_default();
-    let uploads = counted(result["dropped"].as_u64().unwrap_or(0), "unfinished upload");
+    let result: Parsed<DroppedUploads> = session.client().parse(&result)?;
+    let uploads = counted(result.typed.dropped, "unfinished upload");
     Ok(match json {
-        true => writeln!(out, "{result}"),
+        true => writeln!(out, "{}", result.json),
         false => writeln!(out, "dropped {uploads}"),
     }?)
 }
@@ -126,7 +128,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let all = json!({"files": files, "bytes": bytes, "buckets": buckets, "failed": failed});
         summary = all.to_string();
     } else if !buckets.is_empty() {
-        summary += &format!(" and {}", counted(buckets.len() as u64, "bucket"));
+        summary += &format!(" and {}", counted(buckets.len(), "bucket"));
     }
     if files > 0 || batch.failed == 0 {
         batch.print(&summary);

@@ -6,7 +6,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use serde::Deserialize;
 use serde_json::json;
 
 use super::job::{Action, Job};
@@ -18,7 +17,7 @@ use crate::client::args::ClientArgs;
 use crate::failure::{Failure, Kind};
 use crate::output::out::escaped;
 use roundel_base::object::{BucketName, KEY_BYTES_MAX};
-use roundel_service::file::path::{PathKind, Resolved};
+use roundel_service::file::path::{PathKind, Resolved, ResolvedPaths};
 use roundel_wire::jsonrpc::Code;
 
 /// Within this time, a board whose neighbour has died begins to answer from its own files.
@@ -31,12 +30,6 @@ async fn resolve(
     paths: &[&str],
     trash: bool,
 ) -> Result<Vec<Resolved>, Failure> {
-    #[derive(Deserialize)]
-    struct Reply {
-        paths: Vec<Resolved>,
-        checked: bool,
-        synced_ms: Option<u64>,
-    }
     let params = json!({"bucket": bucket.as_str(), "paths": paths, "trash": trash});
     let deadline = Instant::now() + OUTAGE_NOTICE_TIME;
     loop {
@@ -45,7 +38,7 @@ async fn resolve(
             Err(failure) if failure.has_code(Code::MethodNotFound) => {
                 return Ok(paths.iter().copied().map(Resolved::unchecked).collect());
             }
-            reply => serde_json::from_str::<Reply>(reply?.get()).ok(),
+            reply => serde_json::from_str::<ResolvedPaths>(reply?.get()).ok(),
         };
         let reply = reply.filter(|it| it.paths.len() == paths.len());
         let reply = reply.ok_or_else(|| Failure::failed("the board sent invalid paths"))?;

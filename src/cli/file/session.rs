@@ -15,15 +15,14 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, ETAG, HeaderValue};
 use hyper::{Method, Request, Response};
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::client::args::ClientArgs;
 use crate::client::credential::Credential;
 use crate::client::rpc::{Answer, Client, HAS_OWNER, RequestBody, RpcError};
-use crate::client::shape::{ClusterState, NodeState};
-use crate::client::target;
+use crate::client::{roster, target};
 use crate::failure::{Failure, Kind};
 use crate::output::out::{escaped, note};
 use crate::output::progress::clear_line;
@@ -34,6 +33,7 @@ use roundel_base::time::WallTime;
 use roundel_runtime::client::Tls;
 use roundel_runtime::tls::Pin;
 use roundel_security::token::Token;
+use roundel_service::file::method::{FileEntry, Gaps};
 use roundel_wire::conditional::parse_date;
 use roundel_wire::form;
 
@@ -116,16 +116,22 @@ impl Stat {
     }
 }
 
-fn has_no_owner(state: &ClusterState) -> bool {
-    state.cluster.access.as_deref() == Some("provisional")
+impl From<&FileEntry> for Stat {
+    fn from(entry: &FileEntry) -> Self {
+        Stat {
+            size: entry.size,
+            etag: entry.etag.trim_matches('"').to_owned(),
+            ..Stat::default()
+        }
+    }
 }
 
 impl Session {
     /// Connects to the board that the arguments select, and learns the other boards.
     pub(super) async fn connect(args: &ClientArgs) -> Result<Self, Failure> {
         let mut client = target::connect(args).await?;
-        let own: NodeState = client.call_as("get_node_state", &json!({})).await?;
-        let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+        let own = client.node_state().await?.node;
+        let cluster = client.cluster().await?;
         let (credential, is_derived) = match client.credential() {
             Credential::Key(key) => {
                 // No expiry: a board may have no clock, and only members of the ring see the token.
@@ -144,19 +150,19 @@ impl Session {
         };
         let mut boards = vec![(client.address(), own_tls)];
         // `--tls` accepts only one board.
-        let others = state.cluster.nodes.iter().filter(|_| args.tls == Tls::Off);
-        let others = others.filter(|node| node.alive && node.hash != own.hash);
-        boards.extend(others.take(BOARDS_MAX - 1).filter_map(|node| {
+        let others = cluster.nodes.iter().filter(|_| args.tls == Tls::Off);
+        let others = others.filter(|it| it.alive && it.node.hash != own.hash);
+        boards.extend(others.take(BOARDS_MAX - 1).filter_map(|it| {
             let tls = match credential {
                 Credential::None => Tls::Off,
-                _ => pinned(&node.hash),
+                _ => pinned(&it.node.hash),
             };
-            Some((node.endpoint()?, tls))
+            Some((roster::endpoint(&it.node)?, tls))
         }));
         Ok(Session::on(Arc::new(Ring {
             boards,
             credential,
-            had_no_owner: has_no_owner(&state),
+            had_no_owner: cluster.access == "provisional",
             current: AtomicUsize::new(0),
             synced_ms: OnceLock::new(),
             may_degrade: OnceLock::new(),
@@ -192,8 +198,8 @@ impl Session {
     /// Says so if the command has given the ring an owner, by creating its first bucket.
     pub(super) async fn report_new_owner(&mut self) {
         if self.ring.had_no_owner
-            && let Ok(state) = self.client.call_as("get_cluster_state", &json!({})).await
-            && !has_no_owner(&state)
+            && let Ok(cluster) = self.client.cluster().await
+            && cluster.access != "provisional"
         {
             clear_line();
             note(HAS_OWNER);
@@ -257,18 +263,8 @@ impl Session {
 
     /// Calls `list_objects`.
     pub(super) async fn list(&mut self, mut params: Value) -> Result<Box<RawValue>, Failure> {
-        #[derive(Deserialize)]
-        struct Degraded {
-            synced_ms: u64,
-        }
-        #[derive(Deserialize)]
-        struct Omission {
-            incomplete: bool,
-        }
         const METHOD: &str = "list_objects";
-        let omits = |page: &RawValue| {
-            serde_json::from_str(page.get()).is_ok_and(|it: Omission| it.incomplete)
-        };
+        let gaps = |page: &RawValue| serde_json::from_str::<Gaps>(page.get()).unwrap_or_default();
         self.add_earlier(&mut params);
         let mut failure = None;
         if self.ring.synced_ms.get().is_none() {
@@ -278,7 +274,7 @@ impl Session {
                 {
                     failure = Some(it)
                 }
-                Ok(page) if self.ring.may_degrade.get().is_some() && omits(&page) => {}
+                Ok(page) if self.ring.may_degrade.get().is_some() && gaps(&page).incomplete => {}
                 result => return result,
             }
         }
@@ -287,15 +283,13 @@ impl Session {
             Ok(result) => result,
             Err(error) => return Err(failure.unwrap_or_else(|| failure_of(error))),
         };
-        if let Ok(Degraded { synced_ms }) = serde_json::from_str(result.get()) {
-            self.ring.synced_ms.get_or_init(|| synced_ms);
-        }
+        self.note_synced(gaps(&result).synced_ms);
         Ok(result)
     }
 
-    /// Records the member `synced_ms` of another listing.
-    pub(super) fn note_synced(&self, page: &Value) {
-        if let Some(synced_ms) = page["synced_ms"].as_u64() {
+    /// Records the member `synced_ms` of a listing.
+    pub(super) fn note_synced(&self, synced_ms: Option<u64>) {
+        if let Some(synced_ms) = synced_ms {
             self.ring.synced_ms.get_or_init(|| synced_ms);
         }
     }

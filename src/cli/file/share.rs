@@ -3,19 +3,20 @@
 use std::io::Write;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::location::Location;
 use super::session::failure_of;
 use crate::client::address;
 use crate::client::args::ClientArgs;
-use crate::client::rpc::Client;
-use crate::client::shape::ClusterState;
+use crate::client::rpc::{Client, Parsed};
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
 use crate::span;
 use roundel_base::time::WallTime;
+use roundel_service::file::method::Link;
+use roundel_service::ownership::published::Published;
 
 /// Arguments of `roundel share`.
 #[derive(Debug, clap::Args)]
@@ -101,16 +102,16 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let expires_s = args.expires.as_secs();
     let params = json!({"bucket": bucket, "key": location.key, "expires_s": expires_s});
     let mut client = client.confidential().await?;
-    let result = client.call_as::<Value, _>("share_object", &params).await;
+    let result = client.call_as::<Link, _>("share_object", &params).await;
     let result = result.map_err(at_location)?;
-    let url = format!("{origin}{}", result["url"].as_str().unwrap_or_default());
+    let url = format!("{origin}{}", result.url);
     if args.client.json {
-        let link = json!({"url": url, "expires": result["expires"]});
+        let link = json!({"url": url, "expires": result.expires});
         return Ok(writeln!(out, "{link}")?);
     }
     writeln!(out, "{}", escaped(&url))?;
     out.flush()?;
-    note(&match result["expires"].as_u64() {
+    note(&match result.expires {
         Some(seconds) => {
             let end = WallTime(seconds.saturating_mul(1_000));
             format!("the link is valid until {end} UTC")
@@ -138,15 +139,14 @@ async fn publish(prefix: &str, args: &Args, out: &mut Out) -> Result<(), Failure
         }
     };
     let mut client = target::connect(&args.client).await?;
-    let result: Value = client.call_as(method, &params).await?;
+    let result: Parsed<Published> = client.call_as(method, &params).await?;
     let shown = escaped(prefix);
     match (args.client.json, args.public, args.private) {
-        (true, ..) => writeln!(out, "{result}")?,
+        (true, ..) => writeln!(out, "{}", result.json)?,
         (_, true, _) => writeln!(out, "anybody can now read the keys that begin with {shown}")?,
         _ => {
-            for prefix in result["prefixes"].as_array().into_iter().flatten() {
-                let prefix = escaped(prefix.as_str().unwrap_or_default());
-                writeln!(out, "published: keys:{prefix}")?;
+            for prefix in &result.typed.prefixes {
+                writeln!(out, "published: keys:{}", escaped(prefix))?;
             }
         }
     }
@@ -168,11 +168,8 @@ async fn end_all(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
 
 /// Returns the scheme, host and port at which other machines reach the board.
 async fn origin_for_others(client: &mut Client, is_public: bool) -> Result<String, Failure> {
-    let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+    let cluster = client.cluster().await?;
     let address = address::for_others(client).await?;
-    let is_public = is_public || state.cluster.access.as_deref() == Some("open");
-    Ok(address::origin(
-        &address,
-        state.cluster.private || !is_public,
-    ))
+    let is_public = is_public || cluster.access == "open";
+    Ok(address::origin(&address, cluster.private || !is_public))
 }

@@ -1,42 +1,14 @@
 //! The state of the ring's files, as `status`, `top`, `export` and `nodes` use it.
 
-use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::client::rpc::Client;
 use crate::output::out::{escaped, format_bytes};
+use roundel_service::file::bucket::FileSpace;
 
-/// The method that returns a [`FileState`].
+/// The method that returns a [`FileSpace`].
 pub(crate) const METHOD: &str = "get_file_state";
-
-/// The result of `get_file_state`.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct FileState {
-    pub(crate) bytes: u64,
-    unfinished_bytes: u64,
-    history_bytes: u64,
-    room_bytes: u64,
-    writable_bytes: u64,
-    limited_by: Option<String>,
-    under_replicated_bytes: u64,
-    bytes_by_replicas: Vec<u64>,
-    estimated: bool,
-    room_by_replicas: Vec<u64>,
-    full_boards: Vec<String>,
-    accepts_two_replicas: bool,
-    freeing_waits_for: Vec<String>,
-    pub(crate) awaited: Vec<Awaited>,
-    damaged_buckets: Vec<String>,
-}
-
-/// A board without which no space is freed.
-#[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Awaited {
-    pub(crate) id: String,
-    pub(crate) name: String,
-}
 
 /// How urgent a line about files is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,127 +23,131 @@ pub(crate) async fn fetch(client: &mut Client) -> Option<Box<RawValue>> {
     client.call(METHOD, &json!({})).await.ok()
 }
 
+/// Fetches the state. If that fails, it is that of a ring without files.
+pub(crate) async fn space(client: &mut Client) -> FileSpace {
+    parse(fetch(client).await.as_deref())
+}
+
 /// Returns the member `files` with a leading comma, for `--json`. Empty for a ring without files.
 pub(crate) fn json_member(result: Option<&RawValue>) -> String {
-    let result = result.filter(|_| FileState::parse(result).has_files());
+    let result = result.filter(|_| has_files(&parse(result)));
     result.map_or_else(String::new, |result| format!(",\"files\":{}", result.get()))
 }
 
-impl FileState {
-    /// Parses a result. A missing one is the state of a ring without files.
-    pub(crate) fn parse(result: Option<&RawValue>) -> Self {
-        let state = result.and_then(|result| serde_json::from_str(result.get()).ok());
-        state.unwrap_or_default()
-    }
+/// Parses a result. A missing one is the state of a ring without files.
+pub(crate) fn parse(result: Option<&RawValue>) -> FileSpace {
+    let state = result.and_then(|result| serde_json::from_str(result.get()).ok());
+    state.unwrap_or_default()
+}
 
-    pub(crate) fn has_files(&self) -> bool {
-        self.bytes > 0 || !self.damaged_buckets.is_empty()
-    }
+pub(crate) fn has_files(files: &FileSpace) -> bool {
+    files.bytes > 0 || !files.damaged_buckets.is_empty()
+}
 
-    /// Describes the usage, and then anything that needs attention. Empty without files.
-    pub(crate) fn describe(&self) -> Vec<(Severity, String)> {
-        if !self.has_files() {
-            return Vec::new();
-        }
-        let mut lines = vec![self.describe_room()];
-        lines.extend(self.unfinished().map(|text| (Severity::Normal, text)));
-        if self.history_bytes > 0 {
-            let bytes = format_bytes(self.history_bytes);
-            let text = format!("removed and replaced files take {bytes}; see `roundel history`");
-            lines.push((Severity::Normal, text));
-        }
-        if self.under_replicated_bytes > 0 {
-            lines.push(match self.lacks_replicas() {
-                true => (Severity::Warning, self.describe_replicas()),
-                false => (Severity::Normal, self.describe_replicas()),
-            });
-        }
-        if !self.freeing_waits_for.is_empty() {
-            let boards = escaped(&self.freeing_waits_for.join(", "));
-            let text = format!("no space is freed until these boards return: {boards}");
-            lines.push((Severity::Warning, text));
-        }
-        if !self.damaged_buckets.is_empty() {
-            let text = format!(
-                "damaged files in {}; if you have the originals, remove and upload them again",
-                escaped(&self.damaged_buckets.join(", "))
-            );
-            lines.push((Severity::Problem, text));
-        }
-        lines
+/// Describes the usage, and then anything that needs attention. Empty without files.
+pub(crate) fn describe(files: &FileSpace) -> Vec<(Severity, String)> {
+    if !has_files(files) {
+        return Vec::new();
     }
+    let mut lines = vec![describe_room(files)];
+    lines.extend(unfinished(files).map(|text| (Severity::Normal, text)));
+    if files.history_bytes > 0 {
+        let bytes = format_bytes(files.history_bytes);
+        let text = format!("removed and replaced files take {bytes}; see `roundel history`");
+        lines.push((Severity::Normal, text));
+    }
+    if files.under_replicated_bytes > 0 {
+        lines.push(match lacks_replicas(files) {
+            true => (Severity::Warning, describe_replicas(files)),
+            false => (Severity::Normal, describe_replicas(files)),
+        });
+    }
+    if !files.freeing_waits_for.is_empty() {
+        let boards = escaped(&files.freeing_waits_for.join(", "));
+        let text = format!("no space is freed until these boards return: {boards}");
+        lines.push((Severity::Warning, text));
+    }
+    if !files.damaged_buckets.is_empty() {
+        let text = format!(
+            "damaged files in {}; if you have the originals, remove and upload them again",
+            escaped(&files.damaged_buckets.join(", "))
+        );
+        lines.push((Severity::Problem, text));
+    }
+    lines
+}
 
-    /// Returns whether files have fewer replicas than the owner wants.
-    pub(crate) fn lacks_replicas(&self) -> bool {
-        let has_two = self.bytes_by_replicas.first() == Some(&0) && self.awaited.is_empty();
-        self.under_replicated_bytes > 0 && !(self.accepts_two_replicas && has_two)
-    }
+/// Returns whether files have fewer replicas than the owner wants.
+pub(crate) fn lacks_replicas(files: &FileSpace) -> bool {
+    let has_two = files.bytes_by_replicas.first() == Some(&0) && files.awaited.is_empty();
+    files.under_replicated_bytes > 0 && !(files.accepts_two_replicas && has_two)
+}
 
-    /// Returns whether some files have two replicas, and the owner has accepted that.
-    pub(crate) fn has_accepted_two(&self) -> bool {
-        self.accepts_two_replicas && self.under_replicated_bytes > 0
-    }
+/// Returns whether some files have two replicas, and the owner has accepted that.
+pub(crate) fn has_accepted_two(files: &FileSpace) -> bool {
+    files.accepts_two_replicas && files.under_replicated_bytes > 0
+}
 
-    fn describe_room(&self) -> (Severity, String) {
-        let (stored, room) = (format_bytes(self.bytes), format_bytes(self.room_bytes));
-        let limit = self.limited_by.as_deref().map(escaped);
-        let limit = limit.map(|name| format!(", limited by {name}"));
-        let mut text = format!("{stored} stored, {room} free{}", limit.unwrap_or_default());
-        let is_unequal = self.writable_bytes - self.writable_bytes / 10 > self.room_bytes;
-        let more = format_bytes(self.writable_bytes.saturating_sub(self.room_bytes));
-        let is_single = match self.room_by_replicas[..] {
-            [once, _, ..] => once == self.writable_bytes,
-            _ => false,
-        };
-        if is_single && self.room_bytes > 0 {
-            text = format!("{stored} stored, {room} free with one replica");
-        } else if is_unequal {
-            text += &format!("; {more} more with one replica");
+fn describe_room(files: &FileSpace) -> (Severity, String) {
+    let (stored, room) = (format_bytes(files.bytes), format_bytes(files.room_bytes));
+    let limit = files.limited_by.as_deref().map(escaped);
+    let limit = limit.map(|name| format!(", limited by {name}"));
+    let mut text = format!("{stored} stored, {room} free{}", limit.unwrap_or_default());
+    let is_unequal = files.writable_bytes - files.writable_bytes / 10 > files.room_bytes;
+    let more = format_bytes(files.writable_bytes.saturating_sub(files.room_bytes));
+    let is_single = match files.room_by_replicas[..] {
+        [once, _, ..] => once == files.writable_bytes,
+        _ => false,
+    };
+    if is_single && files.room_bytes > 0 {
+        text = format!("{stored} stored, {room} free with one replica");
+    } else if is_unequal {
+        text += &format!("; {more} more with one replica");
+    }
+    match is_single || files.writable_bytes == 0 {
+        true => (Severity::Warning, text),
+        false => (Severity::Normal, text),
+    }
+}
+
+fn describe_replicas(files: &FileSpace) -> String {
+    let lacking = format_bytes(files.under_replicated_bytes);
+    let counts =
+        files
+            .bytes_by_replicas
+            .iter()
+            .zip(["one replica", "two replicas", "three replicas"]);
+    let counts = counts.rev().filter(|(bytes, _)| **bytes > 0);
+    let counts =
+        counts.map(|(bytes, replicas)| format!("{} with {replicas}", format_bytes(*bytes)));
+    let mut text = match Vec::from_iter(counts).join(", ") {
+        counts if counts.is_empty() => format!("a replica is missing for {lacking}"),
+        counts if lacks_replicas(files) => {
+            format!("a replica is missing for {lacking}: {counts}")
         }
-        match is_single || self.writable_bytes == 0 {
-            true => (Severity::Warning, text),
-            false => (Severity::Normal, text),
-        }
+        counts => counts,
+    };
+    if files.estimated {
+        text += " (estimated)";
     }
+    if !files.full_boards.is_empty() {
+        text += &format!("; no room on {}", escaped(&files.full_boards.join(", ")));
+    }
+    text
+}
 
-    fn describe_replicas(&self) -> String {
-        let lacking = format_bytes(self.under_replicated_bytes);
-        let counts =
-            self.bytes_by_replicas
-                .iter()
-                .zip(["one replica", "two replicas", "three replicas"]);
-        let counts = counts.rev().filter(|(bytes, _)| **bytes > 0);
-        let counts =
-            counts.map(|(bytes, replicas)| format!("{} with {replicas}", format_bytes(*bytes)));
-        let mut text = match Vec::from_iter(counts).join(", ") {
-            counts if counts.is_empty() => format!("a replica is missing for {lacking}"),
-            counts if self.lacks_replicas() => {
-                format!("a replica is missing for {lacking}: {counts}")
-            }
-            counts => counts,
-        };
-        if self.estimated {
-            text += " (estimated)";
-        }
-        if !self.full_boards.is_empty() {
-            text += &format!("; no room on {}", escaped(&self.full_boards.join(", ")));
-        }
-        text
-    }
+/// Describes the bytes that no listing shows.
+pub(super) fn unfinished(files: &FileSpace) -> Option<String> {
+    let bytes = format_bytes(files.unfinished_bytes);
+    let text = format!("unfinished uploads take {bytes}; `roundel rm --unfinished` drops them");
+    (files.unfinished_bytes > 0).then_some(text)
+}
 
-    /// Describes the bytes that no listing shows.
-    pub(super) fn unfinished(&self) -> Option<String> {
-        let bytes = format_bytes(self.unfinished_bytes);
-        let text = format!("unfinished uploads take {bytes}; `roundel rm --unfinished` drops them");
-        (self.unfinished_bytes > 0).then_some(text)
-    }
-
-    /// Describes the files as something that an export leaves out.
-    pub(crate) fn omission(&self) -> Option<String> {
-        let bytes = format_bytes(self.bytes);
-        let text = format!("{bytes} of files (save them with `roundel cp -r ring:BUCKET FOLDER`)");
-        self.has_files().then_some(text)
-    }
+/// Describes the files as something that an export leaves out.
+pub(crate) fn omission(files: &FileSpace) -> Option<String> {
+    let bytes = format_bytes(files.bytes);
+    let text = format!("{bytes} of files (save them with `roundel cp -r ring:BUCKET FOLDER`)");
+    has_files(files).then_some(text)
 }
 
 #[cfg(test)]
@@ -179,20 +155,23 @@ mod tests {
     use super::*;
 
     fn lines(json: &str) -> Vec<String> {
-        let state = FileState::parse(Some(serde_json::from_str(json).unwrap()));
-        state.describe().into_iter().map(|line| line.1).collect()
+        let state = parse(Some(serde_json::from_str(json).unwrap()));
+        super::describe(&state)
+            .into_iter()
+            .map(|line| line.1)
+            .collect()
     }
 
     #[test]
     fn a_ring_without_files_shows_nothing() {
         assert!(lines(r#"{"raised":false}"#).is_empty());
         assert!(lines(r#"{"raised":true,"bytes":0,"room_bytes":9}"#).is_empty());
-        assert!(FileState::parse(None).omission().is_none());
+        assert!(omission(&parse(None)).is_none());
     }
 
     fn describe(state: serde_json::Value) -> Vec<(Severity, String)> {
-        let state: FileState = serde_json::from_value(state).unwrap();
-        state.describe()
+        let state: FileSpace = serde_json::from_value(state).unwrap();
+        super::describe(&state)
     }
 
     #[test]

@@ -2,11 +2,12 @@
 
 use std::io::Write;
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::earlier::{EarlierArgs, THINNED, call};
 use super::location::Location;
-use super::warning::{self, warnings};
+use super::warning;
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::client::target;
@@ -14,25 +15,7 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, escaped, format_bytes, note};
 use crate::output::progress::Progress;
 use crate::remove::ask;
-
-/// The method, and the members of its result that are added up.
-const UNDO: (&str, [&str; 12]) = (
-    "undo_objects",
-    [
-        "restored",
-        "reverted",
-        "bytes",
-        "newer",
-        "names",
-        "renamed",
-        "temporary",
-        "earlier",
-        "later",
-        "thinned",
-        "others",
-        "blocked",
-    ],
-);
+use roundel_service::file::history::undo::Undone;
 
 /// Arguments of `roundel undo`.
 #[derive(Debug, clap::Args)]
@@ -91,36 +74,34 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         // A burst that no pass has seen yet must be known, so that no purge drops its files.
         warning::fresh_state(client, bucket).await?;
     }
-    let (mut counts, last) = repeat(client, UNDO, &params, args.yes).await?;
-    if counts[4] == 0 && last["names"].is_u64() && !location.key.is_empty() {
+    let mut counts = undo(client, &params, args.yes).await?;
+    if counts.names == 0 && !location.key.is_empty() {
         return Err(never_existed(&location));
     }
-    if last["by"][0].is_object() {
-        note(&format!(
-            "only the changes{} are undone",
-            warning::by(&last)
-        ));
+    if !counts.by.is_empty() {
+        let by = warning::by(&counts.by);
+        note(&format!("only the changes{by} are undone"));
     }
-    let plan = describe(counts, args.remove_new, ["bring back", "revert", "remove"]);
-    let mut left_out = account(counts, &args, bucket);
+    let plan = describe(&counts, args.remove_new, ["bring back", "revert", "remove"]);
+    let mut left_out = account(&counts, &args, bucket);
     if let Some(plan) = plan.filter(|_| !args.yes) {
         note(&format!("in {location}, this will {plan}"));
         left_out.drain(..).for_each(|it| note(&it));
         ask("Go on?")?;
-        counts = repeat(client, UNDO, &params, true).await?.0;
+        counts = undo(client, &params, true).await?;
     }
     if args.client.json {
-        let mut result = Value::from_iter(UNDO.1.into_iter().zip(counts));
-        result["as_of"] = params["as_of"].clone();
+        let result = json!({"restored": counts.restored, "reverted": counts.reverted,
+            "bytes": counts.bytes, "newer": counts.newer, "names": counts.names,
+            "renamed": counts.renamed, "temporary": counts.temporary, "earlier": counts.earlier,
+            "later": counts.later, "thinned": counts.thinned, "others": counts.others,
+            "blocked": counts.blocked, "as_of": params["as_of"]});
         return Ok(writeln!(out, "{result}")?);
     }
-    match describe(
-        counts,
-        args.remove_new,
-        ["brought back", "reverted", "removed"],
-    ) {
+    let verbs = ["brought back", "reverted", "removed"];
+    match describe(&counts, args.remove_new, verbs) {
         Some(done) => writeln!(out, "{done}")?,
-        None if counts[5] + counts[6] + counts[10] + counts[11] > 0 => {
+        None if counts.renamed + counts.temporary + counts.others + counts.blocked > 0 => {
             writeln!(out, "nothing was brought back")?
         }
         None if params["as_of"].is_null() => writeln!(
@@ -131,7 +112,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     out.flush()?;
     if let Ok(state) = warning::counted_state(client, Some(bucket)).await {
-        left_out.extend(warning::advice(&state["buckets"][0]));
+        left_out.extend(warning::advice(&warning::first(&state)));
     }
     left_out.iter().for_each(|it| note(it));
     Ok(())
@@ -144,30 +125,30 @@ async fn time_of_warning(
     params: &Value,
 ) -> Result<Value, Failure> {
     let (bucket, removes_new) = (location.bucket.as_str(), params["remove_new"] == true);
-    let known = call(client, "get_history", json!({"bucket": bucket})).await?;
-    if !removes_new && (!location.key.is_empty() || warnings(&known["buckets"][0]).is_empty()) {
+    let known = warning::first(&warning::fetch(client, Some(bucket)).await?);
+    if !removes_new && (!location.key.is_empty() || known.warnings.is_empty()) {
         return Ok(Value::Null);
     }
-    let row = &warning::fresh_state(client, bucket).await?["buckets"][0];
-    let end_ms = warnings(row).last().and_then(|it| it["end_ms"].as_u64());
+    let row = &warning::first(&warning::fresh_state(client, bucket).await?);
+    let end_ms = row.warnings.last().and_then(|it| it.end_ms);
     if !removes_new
         && params["by"].is_null()
-        && repeat(client, UNDO, params, false).await?.1["removed_ms"].as_u64() > end_ms
+        && undo(client, params, false).await?.removed_ms > end_ms
     {
         return Ok(Value::Null);
     }
-    match warnings(row) {
+    match &row.warnings[..] {
         [] if removes_new => Err(Failure::usage(
             "--remove-new needs a time",
             "add --as-of TIME",
         )),
         [] => Ok(Value::Null),
         [one] => {
-            let time = escaped(one["text"].as_str().unwrap_or_default());
+            let time = escaped(&one.text);
             note(&format!(
                 "as of {time}, before the change that the warning reports"
             ));
-            Ok(one["time_ms"].clone())
+            Ok(one.time_ms.into())
         }
         several => {
             warning::advice(row).iter().for_each(|it| note(it));
@@ -193,78 +174,63 @@ pub(super) fn never_existed(location: &Location) -> Failure {
 }
 
 /// Names each kind of file that the undo leaves out, with the way to get it.
-fn account(
-    [
-        ..,
-        newer,
-        _,
-        renamed,
-        temporary,
-        earlier,
-        later,
-        thinned,
-        others,
-        blocked,
-    ]: [u64; 12],
-    args: &Args,
-    bucket: &str,
-) -> Vec<String> {
+fn account(counts: &Undone, args: &Args, bucket: &str) -> Vec<String> {
     let all = "add --all to bring back such files";
     let times = format!("`roundel history ring:{bucket} --changes` shows the times for --as-of");
     let kinds = [
         (
-            others,
+            counts.others,
             "that another key has replaced or removed since",
             "to undo that too, use --by all in place of any other --by, without --remove-new",
         ),
         (
-            renamed,
+            counts.renamed,
             "with the same content as a newer file, as after a rename",
             all,
         ),
         (
-            blocked,
+            counts.blocked,
             "with the name of a folder, or in a folder with the name of a file",
             "`roundel ls --removed` lists such files; rename what is in their way with `roundel \
              mv`, and undo again",
         ),
-        (temporary, "named like a lock or a temporary file", all),
         (
-            earlier,
+            counts.temporary,
+            "named like a lock or a temporary file",
+            all,
+        ),
+        (
+            counts.earlier,
             "replaced or removed in the two weeks before that time",
             &times,
         ),
         (
-            later,
+            counts.later,
             "written after that time, and then replaced or removed",
             &times,
         ),
     ];
     let kinds = kinds.into_iter().filter(|it| it.0 > 0);
-    let kept = (newer > 0 && !args.remove_new).then(|| {
+    let kept = (counts.newer > 0 && !args.remove_new).then(|| {
         format!(
             "kept {}; --remove-new removes such files",
-            counted(newer, "newer file")
+            counted(counts.newer, "newer file")
         )
     });
     let lines = kinds
         .map(|(count, kind, next)| format!("left out: {} {kind}; {next}", counted(count, "file")));
     lines
-        .chain((thinned > 0).then(|| THINNED.to_owned()))
+        .chain((counts.thinned > 0).then(|| THINNED.to_owned()))
         .chain(kept)
         .collect()
 }
 
 /// Describes the changes, or returns `None` if there are none.
-fn describe(
-    [restored, reverted, bytes, newer, ..]: [u64; 12],
-    removes_new: bool,
-    verbs: [&str; 3],
-) -> Option<String> {
+fn describe(undone: &Undone, removes_new: bool, verbs: [&str; 3]) -> Option<String> {
     let counts = [
-        (restored, "removed file"),
-        (reverted, "changed file"),
-        (newer * u64::from(removes_new), "newer file"),
+        (undone.restored, "removed file"),
+        (undone.reverted, "changed file"),
+        (undone.newer * u64::from(removes_new), "newer file"),
     ];
     let parts = counts
         .into_iter()
@@ -273,38 +239,60 @@ fn describe(
     let parts = Vec::from_iter(
         parts.map(|((count, noun), verb)| format!("{verb} {}", counted(count, noun))),
     );
-    let size = (bytes > 0).then(|| format!(" ({} restored)", format_bytes(bytes)));
+    let size = (undone.bytes > 0).then(|| format!(" ({} restored)", format_bytes(undone.bytes)));
     (!parts.is_empty()).then(|| parts.join(", ") + &size.unwrap_or_default())
 }
 
-/// Calls a method that works in steps until it is done, and adds up some members of its results.
-/// Also returns the step that has the latest `removed_ms`.
-pub(super) async fn repeat<const N: usize>(
+/// Counts or makes the changes. The totals have the authors of the step with the latest removal.
+async fn undo(client: &mut Client, params: &Value, is_applied: bool) -> Result<Undone, Failure> {
+    let position = |it: &Undone| (it.restored, it.next.clone());
+    let steps = repeat(client, "undo_objects", params, is_applied, position).await?;
+    let latest = steps.iter().max_by_key(|it| it.removed_ms);
+    Ok(Undone {
+        restored: sum(&steps, |it| it.restored),
+        reverted: sum(&steps, |it| it.reverted),
+        bytes: sum(&steps, |it| it.bytes),
+        newer: sum(&steps, |it| it.newer),
+        names: sum(&steps, |it| it.names),
+        renamed: sum(&steps, |it| it.renamed),
+        temporary: sum(&steps, |it| it.temporary),
+        earlier: sum(&steps, |it| it.earlier),
+        later: sum(&steps, |it| it.later),
+        thinned: sum(&steps, |it| it.thinned),
+        others: sum(&steps, |it| it.others),
+        blocked: sum(&steps, |it| it.blocked),
+        ..latest.cloned().unwrap_or_default()
+    })
+}
+
+/// Adds up one count of all steps.
+pub(super) fn sum<T>(steps: &[T], count: fn(&T) -> u64) -> u64 {
+    steps.iter().map(count).fold(0, u64::saturating_add)
+}
+
+/// Calls a method that works in steps until it is done, and returns their results. `position`
+/// returns the number of files in a step, and its cursor.
+pub(super) async fn repeat<T: DeserializeOwned>(
     client: &mut Client,
-    (method, members): (&str, [&str; N]),
+    method: &str,
     params: &Value,
     is_applied: bool,
-) -> Result<([u64; N], Value), Failure> {
-    let (mut params, mut sums, mut latest) = (params.clone(), [0_u64; N], Value::Null);
-    let mut progress = Progress::new(
-        if is_applied { "working" } else { "counting" },
-        "files",
-        None,
-    );
+    position: fn(&T) -> (u64, Option<String>),
+) -> Result<Vec<T>, Failure> {
+    let (mut params, mut steps) = (params.clone(), Vec::new());
+    let activity = if is_applied { "working" } else { "counting" };
+    let mut progress = Progress::new(activity, "files", None);
     params["count"] = (!is_applied).into();
     loop {
         let step = call(client, method, params.clone()).await?;
-        let counts = members.map(|member| step[member].as_u64().unwrap_or(0));
-        sums = std::array::from_fn(|at| sums[at].saturating_add(counts[at]));
-        progress.advance(counts[0]);
-        if step["removed_ms"].as_u64() >= latest["removed_ms"].as_u64() {
-            latest = step.clone();
-        }
-        if step["next"].is_null() {
-            return Ok((sums, latest));
-        } else if step["next"].as_str() <= params["after"].as_str() && counts[0] == 0 {
+        let (files, next) = position(&step);
+        progress.advance(files);
+        steps.push(step);
+        if next.is_none() {
+            return Ok(steps);
+        } else if next.as_deref() <= params["after"].as_str() && files == 0 {
             return Err(Failure::failed("the board makes no progress"));
         }
-        params["after"] = step["next"].clone();
+        params["after"] = next.into();
     }
 }

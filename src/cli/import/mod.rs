@@ -248,7 +248,7 @@ impl Import {
         let mut text = format!("{} stored, {left_out} left out", counted(stored, "item"));
         if let Some(it) = restored {
             (counts["defined"], counts["refused"]) = (json!(it.defined), json!(it.refused));
-            let defined = counted(it.defined as u64, "definition");
+            let defined = counted(it.defined, "definition");
             text += &format!(
                 "; {defined} restored, {} left out",
                 it.refused + it.withheld
@@ -265,7 +265,7 @@ impl Import {
         for key in self.withheld.keys() {
             replace::note_skipped(&format!("the key '{}'", escaped(key)));
         }
-        let values = counted(self.withheld.len() as u64, "value");
+        let values = counted(self.withheld.len(), "value");
         if self.withheld.is_empty() || self.fatal.is_some() || !replace::is_confirmed(&values).await
         {
             return;

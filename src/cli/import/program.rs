@@ -8,6 +8,7 @@ use crate::client::rpc::{Client, RpcError};
 use crate::failure::{Failure, Kind};
 use crate::output::out::{counted, escaped, note};
 use crate::replace;
+use roundel_service::program::method::ProgramDiff;
 
 /// Lists that are restored last, so that they do not fire during the restore and everything they
 /// call exists.
@@ -35,7 +36,7 @@ pub(super) async fn restore(
     // A restore only adds definitions, whatever options the file contains.
     program.retain(|member, _| !matches!(member.as_str(), "replace" | "dry"));
     let restored = define_all(client, &program, yes).await?;
-    let definitions = counted(restored.withheld as u64, "definition");
+    let definitions = counted(restored.withheld, "definition");
     match restored.withheld > 0 && replace::is_confirmed(&definitions).await {
         true => define_all(client, &program, true).await,
         false => Ok(restored),
@@ -94,16 +95,10 @@ async fn define(client: &mut Client, mut lists: Program, yes: bool) -> Result<us
     }
     let mut changed = Vec::new();
     if !yes {
-        #[derive(serde::Deserialize)]
-        struct Difference {
-            changed: Vec<String>,
-        }
         let mut dry = lists.clone();
         dry.insert("dry".to_owned(), raw(&true));
-        changed = client
-            .call_as::<Difference, _>("set_program", &dry)
-            .await?
-            .changed;
+        let difference: ProgramDiff = client.call_as("set_program", &dry).await?;
+        changed = difference.changed;
     }
     for name in &changed {
         replace::note_skipped(&format!("the definition '{}'", escaped(name)));

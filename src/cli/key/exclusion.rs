@@ -2,16 +2,16 @@
 
 use std::io::Write;
 
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::client::args::ClientArgs;
+use crate::client::roster::short;
 use crate::client::rpc::Client;
-use crate::client::shape::{ClusterState, short};
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::nodes;
 use crate::output::out::{Out, escaped};
+use roundel_service::erasure::former::{FormerNode, FormerNodes};
 
 const NAME_REMEDY: &str =
     "`roundel nodes` lists the boards, and `roundel key show` the former ones";
@@ -32,39 +32,30 @@ pub(super) struct ResetArgs {
     pub(super) client: ClientArgs,
 }
 
-/// A board that the ring lists, or has listed.
-#[derive(Deserialize)]
-pub(super) struct KnownBoard {
-    id: String,
-    name: Option<String>,
-    state: String,
-}
-
-impl KnownBoard {
-    pub(super) fn describe(&self) -> String {
-        let name = self.name.as_deref().unwrap_or("unnamed");
-        escaped(&format!("{name} ({}), {}", short(&self.id), self.state))
-    }
+/// Describes a board that the ring lists, or has listed.
+pub(super) fn describe(board: &FormerNode) -> String {
+    let name = board.name.as_deref().unwrap_or("unnamed");
+    escaped(&format!("{name} ({}), {}", short(&board.id), board.state))
 }
 
 /// Returns the removed and revoked boards.
-pub(super) async fn former_boards(board: &mut Client) -> Vec<KnownBoard> {
-    let result = board.call_as("get_former_nodes", &json!({})).await;
-    let result: serde_json::Value = result.unwrap_or_default();
-    Vec::deserialize(&result["nodes"]).unwrap_or_default()
+pub(super) async fn former_boards(board: &mut Client) -> Vec<FormerNode> {
+    let result = board.fetch::<FormerNodes>("get_former_nodes").await;
+    result.unwrap_or_default().nodes
 }
 
 /// Returns the id of the one present or former board that matches.
 pub(super) async fn find_board(board: &mut Client, query: &str) -> Result<String, Failure> {
-    let state: ClusterState = board.call_as("get_cluster_state", &json!({})).await?;
+    let cluster = board.cluster().await?;
     let mut all = former_boards(board).await;
-    all.extend(state.cluster.nodes.into_iter().map(|node| KnownBoard {
-        id: node.hash,
-        name: node.name,
-        state: if node.alive { "online" } else { "offline" }.into(),
+    all.extend(cluster.nodes.into_iter().map(|it| FormerNode {
+        id: it.node.hash,
+        name: it.node.name,
+        state: if it.alive { "online" } else { "offline" }.into(),
+        ..FormerNode::default()
     }));
     let namesakes = all.iter().filter(|it| it.name.as_deref() == Some(query));
-    let namesakes = Vec::from_iter(namesakes.map(KnownBoard::describe));
+    let namesakes = Vec::from_iter(namesakes.map(describe));
     if namesakes.len() > 1 {
         let what = format!(
             "more than one board has this name: {}",
@@ -79,8 +70,7 @@ pub(super) async fn find_board(board: &mut Client, query: &str) -> Result<String
 /// Resets a revoked board.
 pub(super) async fn reset(args: &ResetArgs, out: &mut Out) -> Result<(), Failure> {
     let mut board = target::connect(&args.client).await?;
-    let node: serde_json::Value = board.call_as("get_node_state", &json!({})).await?;
-    if node["activity"] != "out" {
+    if board.node_state().await?.activity != "out" {
         let what = format!("the board at {} is not revoked", board.address());
         return Err(Failure::new(
             Kind::Failed,

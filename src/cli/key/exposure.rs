@@ -2,12 +2,14 @@
 
 use std::io::Write;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::args::ClientArgs;
+use crate::client::rpc::Parsed;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note, table};
+use roundel_service::program::credential::Credentials;
 
 /// Arguments of `roundel key exposed`.
 #[derive(Debug, clap::Args)]
@@ -38,8 +40,8 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         client.call("keep_credential", &params).await?;
         note(&format!("kept {}", escaped(secret)));
     }
-    let all: Value = client.call_as("get_credentials", &json!({})).await?;
-    let Some(secrets) = all["exposed"].as_array() else {
+    let all: Parsed<Credentials> = client.fetch("get_credentials").await?;
+    let Some(secrets) = all.json["exposed"].as_array() else {
         return Err(Failure::failed(
             "this board's release does not list such secrets; update it, or see `roundel status`",
         ));
@@ -51,9 +53,8 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         return Ok(());
     }
     let mut rows = vec![vec!["SECRET".to_owned(), "NAME".to_owned()]];
-    for secret in secrets {
-        let cell = |member: &str| escaped(secret[member].as_str().unwrap_or_default());
-        rows.push(vec![cell("secret"), cell("name")]);
+    for it in &all.typed.exposed {
+        rows.push(vec![escaped(&it.secret), escaped(&it.name)]);
     }
     write!(out, "{}", table(&rows, out.paint))?;
     out.flush()?;

@@ -6,17 +6,12 @@ use serde_json::{Value, json};
 
 use crate::client::address;
 use crate::client::args::ClientArgs;
+use crate::client::rpc::Parsed;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note, table};
-
-/// The members of a webhook that name its target, and the words for them in the list.
-const TARGETS: [(&str, &str); 4] = [
-    ("count", "counts in"),
-    ("key", "writes"),
-    ("prefix", "writes below"),
-    ("method", "calls"),
-];
+use roundel_service::program::credential::Credentials;
+use roundel_service::program::hook::IssuedHook;
 
 /// Arguments of `roundel key hook`.
 #[derive(Debug, clap::Args)]
@@ -64,45 +59,39 @@ pub(super) struct Args {
 /// Fails if no board is found or a call fails.
 pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
-    let (method, params) = match &args.name {
-        None => ("get_credentials", json!({})),
-        Some(name) if args.remove => ("revoke_hook", json!({"name": name})),
-        Some(name) => {
-            client = client.confidential().await?;
-            ("create_hook", definition(name, args))
-        }
+    let Some(name) = &args.name else {
+        let all = client.fetch("get_credentials").await?;
+        return list(&all, args.client.json, out);
     };
-    let mut result: Value = client.call_as(method, &params).await?;
-    if args.list {
-        return list(&result, args.client.json, out);
-    }
-    // Webhooks work without TLS, also in a private ring.
-    let url = match result["path"].as_str() {
-        Some(path) => Some(format!(
-            "http://{}{path}",
-            address::for_others(&mut client).await?
-        )),
-        None => None,
+    let (text, result) = if args.remove {
+        let result = client
+            .call_as("revoke_hook", &json!({"name": name}))
+            .await?;
+        (format!("removed the webhook {}", escaped(name)), result)
+    } else {
+        let mut client = client.confidential().await?;
+        let params = definition(name, args);
+        let mut hook: Parsed<IssuedHook> = client.call_as("create_hook", &params).await?;
+        // Webhooks work without TLS, also in a private ring.
+        let host = address::for_others(&mut client).await?;
+        let url = format!("http://{host}{}", hook.typed.path);
+        hook.json["url"] = json!(url);
+        (url, hook.json)
     };
-    if let Some(url) = &url {
-        result["url"] = json!(url);
-    }
-    match (args.client.json, url) {
-        (true, _) => writeln!(out, "{result}")?,
-        (false, Some(url)) => writeln!(out, "{url}")?,
-        (false, None) => {
-            let name = escaped(args.name.as_deref().unwrap_or_default());
-            writeln!(out, "removed the webhook {name}")?;
-        }
-    }
-    Ok(())
+    Ok(match args.client.json {
+        true => writeln!(out, "{result}"),
+        false => writeln!(out, "{text}"),
+    }?)
 }
 
 /// Returns the parameters of `create_hook`.
 fn definition(name: &str, args: &Args) -> Value {
     let mut params = json!({"name": name});
     let targets = [&args.count, &args.put, &args.prefix, &args.method];
-    for ((member, _), target) in TARGETS.into_iter().zip(targets) {
+    for (member, target) in ["count", "key", "prefix", "method"]
+        .into_iter()
+        .zip(targets)
+    {
         if let Some(target) = target {
             params[member] = json!(target);
         }
@@ -110,27 +99,28 @@ fn definition(name: &str, args: &Args) -> Value {
     params
 }
 
-fn list(all: &Value, json: bool, out: &mut Out) -> Result<(), Failure> {
-    let hooks = &all["hooks"];
+fn list(all: &Parsed<Credentials>, json: bool, out: &mut Out) -> Result<(), Failure> {
     if json {
-        return Ok(writeln!(out, "{}", json!({"hooks": hooks}))?);
+        return Ok(writeln!(out, "{}", json!({"hooks": all.json["hooks"]}))?);
     }
     let mut rows = vec![vec!["NAME".to_owned(), "ACTION".to_owned()]];
-    for hook in hooks.as_array().into_iter().flatten() {
-        let action = TARGETS
-            .iter()
-            .find_map(|(member, verb)| Some(format!("{verb} {}", hook[member].as_str()?)));
-        let name = hook["name"].as_str().unwrap_or_default();
-        rows.push(vec![escaped(name), escaped(&action.unwrap_or_default())]);
+    for hook in &all.typed.hooks {
+        let targets = [&hook.count, &hook.key, &hook.prefix, &hook.method];
+        let verbs = ["counts in", "writes", "writes below", "calls"];
+        let action = std::iter::zip(verbs, targets)
+            .find_map(|(verb, target)| Some(format!("{verb} {}", target.as_ref()?)));
+        rows.push(vec![
+            escaped(&hook.name),
+            escaped(&action.unwrap_or_default()),
+        ]);
     }
     if rows.len() == 1 {
         note("there are no webhooks; see `roundel key hook --help`");
         return Ok(());
     }
     write!(out, "{}", table(&rows, out.paint))?;
-    let exposed = all["exposed"].as_array().into_iter().flatten();
-    for hook in exposed.filter(|it| it["kind"] == "hook") {
-        let name = escaped(hook["name"].as_str().unwrap_or_default());
+    for hook in all.typed.exposed.iter().filter(|it| it.kind == "hook") {
+        let name = escaped(&hook.name);
         let keep = format!("roundel key exposed --keep hook/{name}");
         writeln!(
             out,

@@ -7,7 +7,6 @@
 use std::io::Write;
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::json;
 
 use super::ring;
@@ -20,6 +19,7 @@ use roundel_base::code::JoinCode;
 use roundel_base::limit;
 use roundel_base::text::counted;
 use roundel_runtime::client::Tls;
+use roundel_service::method::key::IssuedCode;
 
 /// Timeout for a board to report whether the code was accepted.
 const REPLY_TIMEOUT: Duration = limit::JOIN_CODE_TRIED_MAX.saturating_add(Duration::from_secs(5));
@@ -46,13 +46,6 @@ pub struct EnterArgs {
     code: JoinCode,
     #[command(flatten)]
     pub(super) client: ClientArgs,
-}
-
-#[derive(Deserialize)]
-struct IssuedCode {
-    code: String,
-    left_s: u64,
-    attempts: u8,
 }
 
 /// Requests a join code from a board and prints it.

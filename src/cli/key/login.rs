@@ -13,6 +13,7 @@ use crate::client::{proof, target};
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, note};
 use roundel_base::id::Id;
+use roundel_service::program::credential::IssuedToken;
 
 /// Arguments of `roundel login`.
 #[derive(Debug, clap::Args)]
@@ -58,7 +59,7 @@ pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
         }
         result => result?,
     };
-    let created = created["token"].as_str().map(str::to_owned);
+    let created = created.map(|it| it.token);
     let login = Login {
         boards: vec![Board {
             id,
@@ -120,27 +121,27 @@ async fn create_token(
     client: &mut Client,
     params: Option<&Value>,
     is_sudo: bool,
-) -> Result<(Id, Value), Failure> {
+) -> Result<(Id, Option<IssuedToken>), Failure> {
     const NEXT: &str = "on a board, run `sudo roundel login`. Elsewhere, add --key FILE, or give \
         the owner's password on a terminal. If the ring has no password yet, set one on its web \
         page. It also creates tokens, under Access";
-    let own: Value = client.call_as("get_node_state", &json!({})).await?;
-    let id = own["hash"].as_str().and_then(|it| it.parse().ok());
+    let own = client.node_state().await?;
+    let id = own.node.hash.parse().ok();
     let id = id.ok_or_else(|| Failure::failed("the board sent an invalid id"))?;
     let Some(params) = params else {
-        return Ok((id, Value::Null));
+        return Ok((id, None));
     };
     // An account on a board asks for the owner's rights this way, and a new ring grants it none.
-    let is_first_secret = own["access"] == "provisional"
+    let is_first_secret = own.access == "provisional"
         && is_sudo
         && client.address().ip().to_canonical().is_loopback();
-    let has_owner = own["access"] == "keyed" || own["access"] == "closed";
+    let has_owner = own.access == "keyed" || own.access == "closed";
     if !has_owner && !is_first_secret {
         note(
             "this ring has no owner, so its keys need no token. If it refuses files, set a \
              password on its web page, and log in again",
         );
-        return Ok((id, Value::Null));
+        return Ok((id, None));
     }
     let created = client
         .confidential()

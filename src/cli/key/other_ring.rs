@@ -2,13 +2,15 @@
 
 use std::io::Write;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::args::ClientArgs;
+use crate::client::rpc::Parsed;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
 use roundel_base::health::COST_OF_JOINING;
+use roundel_service::setting::separate::KeptApart;
 
 /// Arguments of `roundel key join`.
 #[derive(Debug, clap::Args)]
@@ -50,11 +52,10 @@ pub(super) async fn join(args: &JoinArgs, out: &mut Out) -> Result<(), Failure> 
 pub(super) async fn keep_apart(args: &ApartArgs, out: &mut Out) -> Result<(), Failure> {
     let mut board = target::connect(&args.client).await?;
     let params = json!({"undo": args.undo});
-    let result: Value = board.call_as("keep_apart", &params).await?;
-    let names = result["names"].as_array().into_iter().flatten();
-    let names = Vec::from_iter(names.filter_map(Value::as_str)).join(", ");
+    let result: Parsed<KeptApart> = board.call_as("keep_apart", &params).await?;
+    let names = result.typed.names.join(", ");
     let text = match (args.client.json, args.undo) {
-        (true, _) => result.to_string(),
+        (true, _) => result.json.to_string(),
         (false, true) => "other rings are reported again".to_owned(),
         _ if names.is_empty() => "this board sees no other ring; nothing was changed".to_owned(),
         _ => format!("no longer reported: the ring of {}", escaped(&names)),

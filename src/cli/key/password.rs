@@ -14,6 +14,7 @@ use crate::secret::read_secret;
 use roundel_base::id::Id;
 use roundel_runtime::client::Tls;
 use roundel_runtime::tls::Pin;
+use roundel_service::program::credential::IssuedToken;
 
 const RESPONSE_BYTES_MAX: usize = 64 * 1_024;
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -23,7 +24,7 @@ const RESPONSE_TIME_MAX: Duration = Duration::from_secs(30);
 pub(super) async fn create_token(
     client: &Client,
     params: &Value,
-) -> Result<Option<(Id, Value)>, Failure> {
+) -> Result<Option<(Id, Option<IssuedToken>)>, Failure> {
     let mut session = Session {
         client: client.another(),
         cookie: String::new(),
@@ -56,7 +57,8 @@ pub(super) async fn create_token(
     let _ = session
         .request("/presentation/logout", Some(json!({})))
         .await;
-    Ok(Some((id, created?["result"].clone())))
+    let token = serde_json::from_value(created?["result"].take());
+    Ok(Some((id, token.ok())))
 }
 
 struct Session {

@@ -2,13 +2,14 @@
 
 use std::io::Write;
 
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::client::args::ClientArgs;
+use crate::client::roster::short;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
+use roundel_service::method::key::KeyState;
 
 /// The description of a private ring in the output.
 pub(crate) const PRIVATE: &str =
@@ -35,13 +36,6 @@ enum Setting {
     Off,
 }
 
-#[derive(Deserialize)]
-struct State {
-    #[serde(default)]
-    private: bool,
-    waiting: Vec<String>,
-}
-
 /// Shows or changes the setting.
 ///
 /// # Errors
@@ -53,17 +47,16 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         None => ("get_key_state", json!({})),
     };
     let result = board.call(method, &params).await?;
-    let state = match serde_json::from_str::<State>(result.get()) {
+    let state = match serde_json::from_str::<KeyState>(result.get()) {
         Ok(state) if !args.client.json => state,
         _ => return Ok(writeln!(out, "{}", result.get())?),
     };
     writeln!(out, "{}", if state.private { PRIVATE } else { PUBLIC })?;
     for id in state.waiting.iter().filter(|_| args.setting.is_some()) {
-        let short: String = id.chars().take(8).collect();
         writeln!(
             out,
             "board {} did not answer; it keeps its former setting until it reconnects",
-            escaped(&short)
+            escaped(&short(id))
         )?;
     }
     if args.setting == Some(Setting::On) {

@@ -4,14 +4,13 @@
 use std::io::{IsTerminal, Write, stderr, stdin};
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::exclusion;
 use crate::client::args::ClientArgs;
+use crate::client::roster::{self, label, short};
 use crate::client::rpc;
-use crate::client::shape::{ClusterState, is_waiting_to_join, short};
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::nodes;
@@ -19,6 +18,8 @@ use crate::output::out::{Out, escaped, format_ms, note};
 use roundel_base::health::cost_of_accepting;
 use roundel_base::text::counted;
 use roundel_runtime::tls::Pin;
+use roundel_service::method::key::{CodeState, KeyState};
+use roundel_service::method::state::Node;
 
 const KEY_STATE: &str = "get_key_state";
 const CONFIRM: &str = "confirm_cluster";
@@ -67,65 +68,16 @@ pub struct AcceptArgs {
     pub(super) client: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct PreviousKey {
-    kid: String,
-    epoch: u32,
-}
-
-#[derive(Deserialize)]
-struct JoinRequest {
-    id: String,
-    name: String,
-    addr: String,
-    port: u16,
-    stops: Option<Vec<String>>,
-}
-
-/// The state of a join code that the board has issued.
-#[derive(Deserialize)]
-pub(crate) struct JoinCodeState {
-    left_s: u64,
-    attempts: u8,
-}
-
-impl JoinCodeState {
-    /// Describes the remaining time and attempts.
-    pub(crate) fn describe(&self) -> String {
-        match self.attempts {
-            0 => "cancelled after too many wrong attempts; run `roundel key code` for a new one"
-                .to_owned(),
-            left => {
-                let time = format_ms(self.left_s * 1_000);
-                format!("valid for {time}, attempts left: {left}")
-            }
+/// Describes the remaining time and attempts of a join code.
+pub(crate) fn describe_code(code: &CodeState) -> String {
+    match code.attempts {
+        0 => "cancelled after too many wrong attempts; run `roundel key code` for a new one"
+            .to_owned(),
+        left => {
+            let time = format_ms(code.left_s * 1_000);
+            format!("valid for {time}, attempts left: {left}")
         }
     }
-}
-
-/// The key state, which most key methods return.
-#[derive(Deserialize)]
-struct KeyState {
-    access: String,
-    #[serde(default)]
-    private: bool,
-    kid: String,
-    epoch: u32,
-    previous: Option<PreviousKey>,
-    window_s: u64,
-    members: usize,
-    #[serde(default)]
-    fingerprint: Option<String>,
-    #[serde(default)]
-    fingerprint_note: Option<String>,
-    asking: Vec<JoinRequest>,
-    #[serde(default)]
-    refused: Vec<JoinRequest>,
-    code: Option<JoinCodeState>,
-    revoked: Vec<String>,
-    #[serde(default)]
-    defined_before: Vec<String>,
-    tls_pin: String,
 }
 
 /// A key subcommand that calls a board.
@@ -171,17 +123,15 @@ impl KeyRequest<'_> {
             advice.push(crate::certificate::AUTHORITY_REPLACED.into());
         }
         if let KeyRequest::Accept(_) = self
-            && let Ok(keys) = board.call_as::<KeyState, _>(KEY_STATE, &json!({})).await
+            && let Ok(keys) = board.fetch::<KeyState>(KEY_STATE).await
             && keys.asking.iter().all(|it| it.stops.is_none())
-            && let Ok(state) = board
-                .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
-                .await
+            && let Ok(cluster) = board.cluster().await
         {
-            advice.extend(state.cluster.nodes.iter().filter(|it| !it.alive).map(|it| {
+            advice.extend(cluster.nodes.iter().filter(|it| !it.alive).map(|it| {
                 format!(
                     "{} is offline. If the new board replaces it, run `roundel nodes --forget {}`",
-                    escaped(&it.label()),
-                    short(&it.hash)
+                    escaped(&label(&it.node)),
+                    short(&it.node.hash)
                 )
             }));
         }
@@ -194,7 +144,7 @@ impl KeyRequest<'_> {
             KeyRequest::Rotate(args) if args.now => return Ok(vec![json!({"now": true})]),
             KeyRequest::Show(_) | KeyRequest::Rotate(_) | KeyRequest::Confirm(_) => Vec::new(),
             KeyRequest::Accept(args) => {
-                let state: KeyState = board.call_as(KEY_STATE, &json!({})).await?;
+                let state: KeyState = board.fetch(KEY_STATE).await?;
                 let all = state.asking.iter().chain(&state.refused);
                 let asking = all
                     .clone()
@@ -286,7 +236,7 @@ async fn call_and_show(request: &KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     }
     if method == KEY_STATE && !client.json {
         for former in exclusion::former_boards(&mut board).await {
-            writeln!(out, "former board: {}", former.describe())?;
+            writeln!(out, "former board: {}", exclusion::describe(&former))?;
         }
     }
     for advice in advice {
@@ -298,11 +248,9 @@ async fn call_and_show(request: &KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
 
 /// Returns the name and the short id of each member.
 async fn member_names(board: &mut rpc::Client) -> Vec<String> {
-    let state = board.call_as("get_cluster_state", &json!({})).await;
-    let nodes = state.map_or(Vec::new(), |it: ClusterState| it.cluster.nodes);
-    let name =
-        |it: &crate::client::shape::Node| escaped(&format!("{} ({})", it.label(), short(&it.hash)));
-    nodes.iter().map(name).collect()
+    let members = board.cluster().await.unwrap_or_default().nodes;
+    let name = |it: &Node| escaped(&format!("{} ({})", label(it), short(&it.hash)));
+    members.iter().map(|it| name(&it.node)).collect()
 }
 
 /// Names the `members` from before a confirmation that it has not covered.
@@ -321,7 +269,7 @@ async fn describe_left_out(board: &mut rpc::Client, mut members: Vec<String>) ->
 
 /// Warns before a board that waits for a ring is confirmed, and asks if there is a terminal.
 async fn warn_if_waiting(board: &mut rpc::Client) -> Result<(), Failure> {
-    if !is_waiting_to_join(&board.call("get_node_state", &json!({})).await?) {
+    if !board.node_state().await?.waiting_to_join {
         return Ok(());
     }
     note(
@@ -425,7 +373,11 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
     let waiting = state.asking.iter().map(|it| ("waiting to join", it));
     for (word, asking) in waiting.chain(state.refused.iter().map(|it| ("refused", it))) {
         let (id, name) = (escaped(&asking.id), escaped(&asking.name));
-        let at = crate::client::shape::address(Some(&asking.addr), Some(asking.port));
+        let at = roster::address(&Node {
+            addr: Some(asking.addr.clone()),
+            port: Some(asking.port),
+            ..Node::default()
+        });
         let at = escaped(at.as_deref().unwrap_or_default());
         writeln!(
             out,
@@ -436,7 +388,7 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
         }
     }
     if let Some(code) = &state.code {
-        writeln!(out, "join code: {}", code.describe())?;
+        writeln!(out, "join code: {}", describe_code(code))?;
     }
     for id in &state.revoked {
         writeln!(out, "revoked: {}", escaped(id))?;

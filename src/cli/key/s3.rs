@@ -5,18 +5,19 @@
 
 use std::io::Write;
 
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::address;
 use crate::client::args::ClientArgs;
-use crate::client::authority::Authority;
+use crate::client::authority;
 use crate::client::rpc::Client;
-use crate::client::shape::ClusterState;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::file::session::failure_of;
 use crate::output::out::{Out, escaped, note, table};
+use roundel_service::backup::list::KeyRow;
+use roundel_service::backup::method::BackupList;
+use roundel_service::program::s3_key::{KeyPair, S3Keys};
 
 /// The region that clients are given. Boards accept any.
 const REGION: &str = "roundel";
@@ -67,12 +68,6 @@ pub(super) struct Args {
     pub(super) client: ClientArgs,
 }
 
-#[derive(Deserialize)]
-struct Pair {
-    access_key: String,
-    secret_key: String,
-}
-
 /// Creates, lists or removes a key.
 ///
 /// # Errors
@@ -109,22 +104,18 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
 
 /// Returns the buckets whose backup needs a key.
 async fn backups_of(client: &mut Client, access_key: &str) -> Vec<String> {
-    let result = client.call_as("get_backups", &json!({})).await;
-    let result: Value = result.unwrap_or_default();
-    let needs_key = |backup: &&Value| {
-        let mut keys = backup["keys"].as_array().into_iter().flatten();
-        keys.any(|it| it["access_key"] == access_key && it["in_use"] == true)
-    };
-    let backups = result["backups"].as_array().into_iter().flatten();
-    let buckets = backups
-        .filter(needs_key)
-        .filter_map(|it| it["bucket"].as_str());
-    buckets.map(escaped).collect()
+    let all: BackupList = client.fetch("get_backups").await.unwrap_or_default();
+    let is_needed = |it: &KeyRow| it.access_key == access_key && it.in_use;
+    let backups = all
+        .backups
+        .iter()
+        .filter(|it| it.keys.iter().any(is_needed));
+    backups.map(|it| escaped(&it.bucket)).collect()
 }
 
 async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
-    let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-    let is_open = state.cluster.access.as_deref() == Some("open");
+    let cluster = client.cluster().await?;
+    let is_open = cluster.access == "open";
     // This address has just worked from here, which the one that the board announces may not.
     let board = client.address();
     let host = match args.restore {
@@ -138,15 +129,15 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
             let mut client = client.confidential().await?;
             let pair = make_pair(&mut client, args).await?;
             match endpoint.starts_with("https:") {
-                true => (pair, Authority::fetch(&mut client, &host).await?),
+                true => (pair, authority::fetch(&mut client, &host).await?),
                 false => (pair, None),
             }
         }
     };
-    let trusted = authority.map(|it| it.save()).transpose()?;
+    let trusted = authority.as_ref().map(authority::save).transpose()?;
     let trusted = trusted.as_ref().map(|it| it.to_string_lossy());
     if trusted.is_none() && endpoint.starts_with("https:") {
-        endpoint = address::origin(&host, state.cluster.private);
+        endpoint = address::origin(&host, cluster.private);
         note("this board's release has no certificate authority; update it, and run this again");
     }
     if args.restore {
@@ -179,7 +170,7 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
     Ok(())
 }
 
-async fn make_pair(client: &mut Client, args: &Args) -> Result<Pair, Failure> {
+async fn make_pair(client: &mut Client, args: &Args) -> Result<KeyPair, Failure> {
     let mut params = match args.restore {
         true => json!({"scope": "read", "restore": true}),
         false => json!({"scope": args.scope}),
@@ -193,7 +184,7 @@ async fn make_pair(client: &mut Client, args: &Args) -> Result<Pair, Failure> {
     pair.map_err(failure_of)
 }
 
-fn well_known_pair(args: &Args) -> Pair {
+fn well_known_pair(args: &Args) -> KeyPair {
     let key = match args.restore {
         true => WELL_KNOWN_RESTORE,
         false => WELL_KNOWN,
@@ -205,7 +196,7 @@ fn well_known_pair(args: &Args) -> Pair {
     if !args.restore && (args.bucket.is_some() || args.scope != "write") {
         note("--bucket and --scope have no effect until then: this key may write every bucket");
     }
-    Pair {
+    KeyPair {
         access_key: key.to_owned(),
         secret_key: key.to_owned(),
     }
@@ -217,18 +208,14 @@ async fn list(client: &mut Client, json: bool, out: &mut Out) -> Result<(), Fail
     if json {
         return Ok(writeln!(out, "{}", result.get())?);
     }
-    let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
+    let S3Keys { keys } = client.parse(&result)?;
     let header = ["ACCESS KEY", "SCOPE", "BUCKET", "NAME"];
     let mut rows = vec![header.map(str::to_owned).to_vec()];
-    for key in result["keys"].as_array().into_iter().flatten() {
-        let cells = [
-            ("access_key", ""),
-            ("scope", ""),
-            ("bucket", "(all)"),
-            ("name", ""),
-        ];
-        let cells = cells.map(|(member, absent)| escaped(key[member].as_str().unwrap_or(absent)));
-        rows.push(cells.to_vec());
+    for key in &keys {
+        let bucket = key.bucket.as_deref().unwrap_or("(all)");
+        let name = key.name.as_deref().unwrap_or_default();
+        let cells = [key.access_key.as_str(), &key.scope, bucket, name];
+        rows.push(cells.map(escaped).to_vec());
     }
     if rows.len() == 1 {
         note("there are no S3 keys; create one with `roundel key s3`");
@@ -238,9 +225,8 @@ async fn list(client: &mut Client, json: bool, out: &mut Out) -> Result<(), Fail
     for line in table(&rows, out.paint).lines() {
         writeln!(out, "{comment}{line}")?;
     }
-    let keys = result["keys"].as_array().into_iter().flatten();
-    for key in keys.filter(|it| it["exposed"] == true) {
-        let id = escaped(key["access_key"].as_str().unwrap_or_default());
+    for key in keys.iter().filter(|it| it.exposed) {
+        let id = escaped(&key.access_key);
         writeln!(
             out,
             "{comment}{id} is older than a revocation; replace it, or keep it with --keep {id}"

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::client::args::ClientArgs;
 use crate::client::credential::key;
+use crate::client::rpc::Parsed;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note, table};
@@ -21,6 +22,7 @@ use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::keyring;
 use roundel_security::key::ClusterKey;
 use roundel_security::token::Token;
+use roundel_service::program::credential::{Credentials, IssuedToken, TokenView};
 
 /// Arguments of `roundel key token`.
 #[derive(Debug, clap::Args)]
@@ -74,13 +76,14 @@ pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure>
         let result: Value = client.call_as("revoke_token", &json!([name])).await?;
         (format!("revoked {}", escaped(name)), result)
     } else if args.list {
-        let all: Value = client.call_as("get_credentials", &json!({})).await?;
+        let all: Parsed<Credentials> = client.fetch("get_credentials").await?;
         let header = ["NAME", "SCOPE", "PREFIX", "BUCKET", "EXPIRES"]
             .map(String::from)
             .to_vec();
-        let rows = all["tokens"].as_array().into_iter().flatten().map(row_of);
+        let rows = all.typed.tokens.iter().map(row_of);
         let rows = Vec::from_iter(std::iter::once(header).chain(rows));
-        (table(&rows, out.paint), json!({"tokens": all["tokens"]}))
+        let result = json!({"tokens": all.json["tokens"]});
+        (table(&rows, out.paint), result)
     } else {
         let mut params = json!({"name": args.name, "scope": args.scope});
         if let Expiry::After(time) = args.expires {
@@ -92,16 +95,10 @@ pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure>
         if args.prefix.is_some() || args.bucket.is_some() {
             (params["prefix"], params["bucket"]) = (json!(args.prefix), json!(args.bucket));
         }
-        let result: Value = client
-            .confidential()
-            .await?
-            .call_as("create_token", &params)
-            .await?;
-        note_expiry(args, result["token"].as_str().unwrap_or_default());
-        (
-            escaped(result["token"].as_str().unwrap_or_default()),
-            result,
-        )
+        let mut client = client.confidential().await?;
+        let issued: Parsed<IssuedToken> = client.call_as("create_token", &params).await?;
+        note_expiry(args, &issued.typed.token);
+        (escaped(&issued.typed.token), issued.json)
     };
     Ok(match args.client.json {
         true => writeln!(out, "{result}"),
@@ -118,11 +115,13 @@ fn note_expiry(args: &Args, token: &str) {
     }
 }
 
-fn row_of(token: &Value) -> Vec<String> {
-    let cell = |member: &str| escaped(token[member].as_str().unwrap_or("–"));
-    let mut row = ["name", "scope", "prefix", "bucket"].map(cell).to_vec();
-    row.push(match token["expires"].as_u64() {
-        _ if token["valid"] == false => "no longer valid".to_owned(),
+fn row_of(token: &TokenView) -> Vec<String> {
+    let limit = |it: &Option<Option<String>>| it.clone().flatten().unwrap_or("–".into());
+    let (prefix, bucket) = (limit(&token.prefix), limit(&token.bucket));
+    let cells = [&token.name, &token.scope, &prefix, &bucket];
+    let mut row = cells.map(|it| escaped(it)).to_vec();
+    row.push(match token.expires {
+        _ if !token.valid => "no longer valid".to_owned(),
         Some(seconds) => format!("{} UTC", WallTime(seconds.saturating_mul(1_000))),
         None => "never".to_owned(),
     });

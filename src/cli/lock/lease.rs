@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -12,6 +11,7 @@ use crate::client::fleet::Fleet;
 use crate::failure::{Failure, Kind};
 use crate::output::out::escaped;
 use crate::supervisor::{Deadline, GRACE};
+use roundel_service::method::strong::Leased;
 
 /// The longest that a board waits for a lock in one call, in seconds.
 const WAIT_S_MAX: u64 = 30;
@@ -22,11 +22,6 @@ const RECORD_WAIT: Duration = Duration::from_secs(2);
 const RENEW_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Timeout for releasing the lock. After that the lease is left to expire.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-
-#[derive(Debug, Deserialize)]
-struct Granted {
-    lease: u64,
-}
 
 /// The outcome of acquiring a lock.
 pub(super) enum Acquisition {
@@ -119,7 +114,7 @@ impl Lease {
             let left = wait_until.saturating_duration_since(Instant::now());
             (left.as_secs_f64().ceil() as u64).min(WAIT_S_MAX)
         };
-        let granted: Granted = self.fleet.call_waiting("take_lock", wait_s, params).await?;
+        let granted: Leased = self.fleet.call_waiting("take_lock", wait_s, params).await?;
         self.number = granted.lease;
         // The lock may have been granted at any time since the request. Only a renewal establishes
         // how long it is held.

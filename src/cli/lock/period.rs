@@ -11,9 +11,10 @@ use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::fleet::Fleet;
+use crate::client::item::Found;
 use crate::failure::{Failure, Kind};
 use crate::output::out::escaped;
 use crate::span;
@@ -74,12 +75,15 @@ impl Period {
 
     /// Returns a message for the user if the command has already run in this period.
     pub(super) async fn last_run(&self, fleet: &mut Fleet) -> Result<Option<String>, Failure> {
-        let reply: Value = match fleet.call_hedged("get", &json!({"key": self.key})).await {
+        let reply: Found = match fleet.call_hedged("get", &json!({"key": self.key})).await {
             Err(failure) if failure.kind() == Kind::NotFound => return Ok(None),
             reply => reply?,
         };
         let key = escaped(&self.key);
-        let run = RunRecord::deserialize(&reply["value"]).map_err(|_| {
+        let run = reply
+            .value
+            .and_then(|it| serde_json::from_str(it.get()).ok());
+        let run: RunRecord = run.ok_or_else(|| {
             Failure::new(
                 Kind::Failed,
                 format!("{key} does not contain a valid --once-per record"),

@@ -6,10 +6,10 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::{Change, Members, Options, REPEAT, parse_name, to_json};
-use crate::client::shape::GetResult;
+use crate::client::item::Found;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, escaped, note};
+use crate::output::out::{Out, escaped, note, one_line};
 use crate::value::{self, EncodedValue, ReadOptions};
 
 /// Arguments of `roundel field`.
@@ -85,7 +85,7 @@ async fn print(args: &Args, out: &mut Out) -> Result<(), Failure> {
     if let Some(level) = args.options.consistency {
         params["consistency"] = json!(level);
     }
-    let reply: GetResult = client.call_as("get", &params).await?;
+    let reply: Found = client.call_as("get", &params).await?;
     if reply.degraded {
         note("a replica is offline, so this value may be out of date");
     }
@@ -99,6 +99,5 @@ async fn print(args: &Args, out: &mut Out) -> Result<(), Failure> {
         let what = format!("'{key}' has no field '{name}'");
         return Err(Failure::new(Kind::NotFound, what, next));
     };
-    let line = field.get().replace(['\n', '\r'], " ");
-    Ok(writeln!(out, "{line}")?)
+    Ok(writeln!(out, "{}", one_line(field.get()))?)
 }

@@ -13,12 +13,13 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::client::args::{ClientArgs, Consistency};
+use crate::client::item::Text;
 use crate::client::rpc::RpcError;
-use crate::client::shape::GetResult;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::output::out::{Out, note};
+use crate::output::out::{Out, note, one_line};
 use roundel_base::merge::NAME_BYTES_MAX;
+use roundel_service::method::merge::Merged;
 
 /// The next step after an unknown outcome, for changes that can be repeated.
 const REPEAT: &str = "the change may or may not have been applied; it is safe to repeat it";
@@ -56,15 +57,13 @@ impl Change<'_> {
         let failed = |error| self.failure(error);
         if options.client.json {
             let result = client.call(self.method, &params).await.map_err(failed)?;
-            let line = result.get().replace(['\n', '\r'], " ");
-            return Ok(writeln!(out, "{line}")?);
+            return Ok(writeln!(out, "{}", one_line(result.get()))?);
         }
-        let reply: GetResult = client.call_as(self.method, &params).await.map_err(failed)?;
+        let reply: Merged<Text> = client.call_as(self.method, &params).await.map_err(failed)?;
         if reply.degraded {
             note("the change is stored, but a replica is offline, so the value may be incomplete");
         }
-        let value = reply.value.as_deref().unwrap_or(RawValue::NULL);
-        Ok(writeln!(out, "{}", value.get())?)
+        Ok(writeln!(out, "{}", reply.value.get())?)
     }
 
     fn params(&self, consistency: Option<Consistency>) -> Members {

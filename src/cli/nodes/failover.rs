@@ -3,13 +3,14 @@
 use std::io::Write;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::client::rpc::Client;
+use crate::client::rpc::{Client, Parsed};
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
 use roundel_base::text::counted;
 use roundel_base::time::WallTime;
+use roundel_service::failover::method::FailoverView;
 
 /// The command waits this often, and this long each time, for the board to check its files.
 const CHECK_POLLS: (u32, Duration) = (3_600, Duration::from_millis(500));
@@ -53,54 +54,51 @@ impl Options {
         } else if self.failover.is_none() {
             return Ok(false);
         }
-        let state: Value = client.call_as("get_failover", &json!({})).await?;
+        let state: Parsed<FailoverView> = client.fetch("get_failover").await?;
         match (as_json, self.carry_on) {
-            (true, _) => writeln!(out, "{state}")?,
+            (true, _) => writeln!(out, "{}", state.json)?,
             (_, true) => writeln!(
                 out,
                 "backups go on, with one replica until the other board is back or replaced"
             )?,
-            _ => write!(out, "{}", describe(&state))?,
+            _ => write!(out, "{}", describe(&state.typed))?,
         }
-        if self.address.is_some() && state["address"].is_string() && !as_json {
-            let node: Value = client.call_as("get_node_state", &json!({})).await?;
-            if node["image"].is_null() {
-                out.flush()?;
-                note(
-                    "only boards with an SD card image take that address themselves. Lead it to a \
+        if self.address.is_some()
+            && state.typed.address.is_some()
+            && !as_json
+            && client.node_state().await?.image.is_none()
+        {
+            out.flush()?;
+            note(
+                "only boards with an SD card image take that address themselves. Lead it to a \
                      board with DNS or keepalived (docs/operating/when-a-board-fails.md), or \
                      programs get an address that does not answer; `--address none` removes it",
-                );
-            }
+            );
         }
         Ok(true)
     }
 }
 
 /// Returns the state once the board has checked its files, and names those that it lacks.
-async fn report_incomplete(client: &mut Client) -> Result<Value, Failure> {
+async fn report_incomplete(client: &mut Client) -> Result<FailoverView, Failure> {
     for poll in 0..CHECK_POLLS.0 {
-        let state: Value = client.call_as("get_failover", &json!({})).await?;
-        if state.get("incomplete") == Some(&Value::Null) {
+        let state: FailoverView = client.fetch("get_failover").await?;
+        let Some(incomplete) = &state.incomplete else {
             if poll == 2 {
                 note("the board is checking which files it has");
             }
             tokio::time::sleep(CHECK_POLLS.1).await;
             continue;
-        }
-        if let Some(count) = state["incomplete"]["count"].as_u64().filter(|it| *it > 0) {
-            let names = state["incomplete"]["files"]
-                .as_array()
-                .into_iter()
-                .flatten();
+        };
+        if incomplete.count > 0 {
             note(&format!(
                 "only the other board has all of {}. Programs will not see them until it is back. \
                  `roundel check` lists them all:",
-                counted(count, "file")
+                counted(incomplete.count, "file")
             ));
-            names
-                .filter_map(Value::as_str)
-                .for_each(|it| note(&format!("  {}", escaped(it))));
+            for name in &incomplete.files {
+                note(&format!("  {}", escaped(name)));
+            }
         }
         return Ok(state);
     }
@@ -111,8 +109,8 @@ async fn report_incomplete(client: &mut Client) -> Result<Value, Failure> {
 
 async fn carry_on(client: &mut Client, is_confirmed: bool) -> Result<(), Failure> {
     let state = report_incomplete(client).await?;
-    if state["state"] == "waiting" && !is_confirmed {
-        let time = state["synced_ms"].as_u64().filter(|it| *it > 0);
+    if state.state == "waiting" && !is_confirmed {
+        let time = state.synced_ms.filter(|it| *it > 0);
         let time = time.map_or("an unknown time".into(), |it| {
             format!("{:.16} UTC", WallTime(it).to_string())
         });
@@ -121,7 +119,7 @@ async fn carry_on(client: &mut Client, is_confirmed: bool) -> Result<(), Failure
              newer files are missing here until it is back, and a program that syncs from the ring \
              may delete its own copies of them"
         ));
-        crate::remove::ask(match state["incomplete"]["count"].as_u64() {
+        crate::remove::ask(match state.incomplete.map(|it| it.count) {
             Some(1..) => "Is the other board off, and do you want to go on without those files?",
             _ => "Is the other board off, and has it taken no files alone?",
         })?;
@@ -132,27 +130,27 @@ async fn carry_on(client: &mut Client, is_confirmed: bool) -> Result<(), Failure
     Ok(())
 }
 
-fn describe(state: &Value) -> String {
-    let failover = match state["state"].as_str() {
-        _ if state["on"] == false => "off: with one board of two offline, backups stop",
-        Some("alone") => "on; one board serves the files alone",
-        Some("waiting") => "on, but backups have stopped; see `roundel status`",
+fn describe(state: &FailoverView) -> String {
+    let failover = match state.state.as_str() {
+        _ if !state.on => "off: with one board of two offline, backups stop",
+        "alone" => "on; one board serves the files alone",
+        "waiting" => "on, but backups have stopped; see `roundel status`",
         _ => "on",
     };
-    let address = match (state["address"].as_str(), state["source"].as_str()) {
-        (Some(address), Some("router")) => format!("{}, chosen by the ring", escaped(address)),
+    let address = match (&state.address, state.source.as_str()) {
+        (Some(address), "router") => format!("{}, chosen by the ring", escaped(address)),
         (Some(address), _) => escaped(address),
-        (None, Some("pending")) => {
+        (None, "pending") => {
             "none yet; it needs a router and two boards, all updated, or --address".into()
         }
-        (None, Some("refused")) => {
+        (None, "refused") => {
             "none, because the router gives no second one; choose one with --address".into()
         }
         (None, _) => "none; see --address".into(),
     };
     let mut text = format!("Failover     {failover}\nAddress      {address}\n");
-    if let Some(fingerprint) = state["fingerprint"].as_str() {
-        let names = if state["local"] == true {
+    if let Some(fingerprint) = &state.fingerprint {
+        let names = if state.local {
             ", also for roundel.local"
         } else {
             ""

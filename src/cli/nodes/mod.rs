@@ -5,17 +5,19 @@ mod removal;
 
 use std::io::Write;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::client::args::ClientArgs;
+use super::client::roster::{self, is_diskless, short};
 use super::client::rpc::Client;
-use super::client::shape::{ClusterState, Node, NodeState, short};
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::file::state::{self, FileState};
+use super::file::state;
 use super::output::out::{Out, Paint, escaped, format_ms, note, table};
 use super::output::picture::Mark;
 use roundel_base::id::Id;
+use roundel_service::method::state::{Cluster, Member};
+use roundel_service::method::strong::StrongState;
 
 /// Arguments of `roundel nodes`.
 #[derive(Debug, clap::Args)]
@@ -44,14 +46,14 @@ pub struct Args {
 
 /// Finds a board that has been removed from the roster but that strong keys still wait for.
 async fn find_removed_voter(client: &mut Client, query: &str) -> Option<String> {
-    let state: Value = client.call_as("get_strong_state", &json!({})).await.ok()?;
-    let absent = state["absent"].as_array()?.iter().filter_map(Value::as_str);
-    find_board(absent.map(|id| (id, None)), query, NAME_REMEDY).ok()
+    let state: StrongState = client.fetch("get_strong_state").await.ok()?;
+    let absent = state.absent.iter().map(|id| (id.as_str(), None));
+    find_board(absent, query, NAME_REMEDY).ok()
 }
 
 /// Finds a board that has been removed from the roster but that the freeing of space waits for.
 async fn find_awaited(client: &mut Client, query: &str) -> Result<String, Failure> {
-    let files = FileState::parse(state::fetch(client).await.as_deref());
+    let files = state::space(client).await;
     // The name of a removed board is followed by the start of its id, in parentheses.
     let boards = files.awaited.iter().map(|board| {
         let name = board.name.rsplit_once(" (").map(|(name, _)| name);
@@ -67,14 +69,14 @@ async fn forget(
     args: &Args,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let mut state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-    let all = state.cluster.clone();
+    let all = client.cluster().await?;
+    let mut members = all.nodes.clone();
     // A board that runs without its disk, or a replacement, may have the offline one's name.
-    let is_meant = |it: &Node| !it.alive && it.name.as_deref() == Some(query);
-    if state.cluster.nodes.iter().any(is_meant) {
-        state.cluster.nodes.retain(is_meant);
+    let is_meant = |it: &Member| !it.alive && it.node.name.as_deref() == Some(query);
+    if members.iter().any(is_meant) {
+        members.retain(is_meant);
     }
-    let id = match find_board(ids_and_names(&state.cluster.nodes), query, NAME_REMEDY) {
+    let id = match find_board(ids_and_names(&members), query, NAME_REMEDY) {
         Err(unknown) if unknown.kind() == Kind::NotFound => {
             match find_removed_voter(client, query).await {
                 Some(id) => id,
@@ -90,10 +92,8 @@ async fn forget(
     if args.client.json {
         writeln!(out, "{}", result.get())?;
     } else {
-        let removed = state.cluster.nodes.iter().find(|node| node.hash == id);
-        let name = removed
-            .and_then(|node| node.name.as_deref())
-            .unwrap_or(query);
+        let removed = ids_and_names(&members).find(|it| it.0 == id);
+        let name = removed.and_then(|it| it.1).unwrap_or(query);
         writeln!(
             out,
             "removed {} ({}) from the ring",
@@ -136,68 +136,80 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let result = client.call("get_cluster_state", &json!({})).await?;
         return Ok(writeln!(out, "{}", result.get())?);
     }
-    let this: NodeState = client.call_as("get_node_state", &json!({})).await?;
-    let mut state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-    state.cluster.nodes.sort_by(|a, b| a.hash.cmp(&b.hash));
-    write!(
-        out,
-        "{}",
-        format_table(&state.cluster.nodes, &this.hash, out.paint)
-    )?;
-    if let Some(caveat) = state.cluster.caveat() {
+    let (cluster, this) = fetch_sorted(&mut client).await?;
+    print_table(&cluster, &this, out)
+}
+
+/// Returns the ring with its boards sorted by id, and the id of the queried board.
+pub(super) async fn fetch_sorted(client: &mut Client) -> Result<(Cluster, String), Failure> {
+    let this = client.node_state().await?.node.hash;
+    let mut cluster = client.cluster().await?;
+    cluster.nodes.sort_by(|a, b| a.node.hash.cmp(&b.node.hash));
+    Ok((cluster, this))
+}
+
+/// Prints the table of the boards, with a note if it does not cover the whole ring.
+pub(super) fn print_table(cluster: &Cluster, this: &str, out: &mut Out) -> Result<(), Failure> {
+    write!(out, "{}", format_table(&cluster.nodes, this, out.paint))?;
+    if let Some(caveat) = roster::caveat(cluster) {
         writeln!(out, "{caveat}")?;
     }
     Ok(())
 }
 
-/// Returns the marker for `node`. `this` is the id of the queried board.
-pub(super) fn mark(node: &Node, this: &str) -> Mark {
-    match (node.hash == this, node.alive, node.suspect) {
+/// Returns the marker for `member`. `this` is the id of the queried board.
+pub(super) fn mark(member: &Member, this: &str) -> Mark {
+    match (member.node.hash == this, member.alive, member.suspect) {
         (true, ..) => Mark::This,
         (_, false, _) => Mark::Dead,
         (_, true, true) => Mark::Suspect,
-        _ if node.is_diskless() => Mark::Diskless,
+        _ if is_diskless(member) => Mark::Diskless,
         _ => Mark::Alive,
     }
 }
 
 /// Describes a board's state in a few words.
-pub(super) fn describe_state(node: &Node) -> String {
-    match (node.alive, node.suspect, node.standing.as_str()) {
-        (false, ..) => match &node.giving_up {
-            Some(it) => format!("offline, {}", it.describe()),
+pub(super) fn describe_state(member: &Member) -> String {
+    match (member.alive, member.suspect, member.standing.as_str()) {
+        (false, ..) => match &member.giving_up {
+            Some(it) => format!("offline, {}", roster::describe_removal(it)),
             None => "offline".to_owned(),
         },
-        _ if node.clone.is_some() => {
-            let at = node.clone.as_deref().map(escaped).unwrap_or_default();
+        _ if member.clone.is_some() => {
+            let at = member.clone.as_deref().map(escaped).unwrap_or_default();
             format!("a clone of its SD card is running at {at}")
         }
         (true, true, _) => "suspected".to_owned(),
-        (true, false, "" | "member") => escaped(&node.state),
+        (true, false, "" | "member") => escaped(&member.node.state),
         (true, false, standing) => escaped(standing),
     }
 }
 
 /// Formats a table with one row for each board, numbered in the given order.
-pub(super) fn format_table(nodes: &[Node], this: &str, paint: Paint) -> String {
+fn format_table(nodes: &[Member], this: &str, paint: Paint) -> String {
     let header = [
         "#", "", "NAME", "ID", "ADDRESS", "STATE", "SINCE", "VERSION",
     ];
     let mut rows = vec![header.map(str::to_owned).to_vec()];
-    rows.extend(nodes.iter().enumerate().map(|(index, node)| {
-        let state = match node.alive && !node.suspect && node.is_diskless() {
-            true => paint.bad(&describe_state(node)),
-            false => describe_state(node),
+    rows.extend(nodes.iter().enumerate().map(|(index, member)| {
+        let state = match member.alive && !member.suspect && is_diskless(member) {
+            true => paint.bad(&describe_state(member)),
+            false => describe_state(member),
         };
         vec![
             (index + 1).to_string(),
-            mark(node, this).sign().to_string(),
-            escaped(&node.label()),
-            short(&node.hash),
-            node.address().unwrap_or_else(|| "unknown".to_owned()),
+            mark(member, this).sign().to_string(),
+            escaped(&roster::label(&member.node)),
+            short(&member.node.hash),
+            roster::address(&member.node).unwrap_or_else(|| "unknown".to_owned()),
             state,
-            format_ms(node.for_ms),
-            node.version.as_deref().map(escaped).unwrap_or_default(),
+            format_ms(member.for_ms),
+            member
+                .node
+                .version
+                .as_deref()
+                .map(escaped)
+                .unwrap_or_default(),
         ]
     }));
     table(&rows, paint)
@@ -208,10 +220,10 @@ pub(super) const NAME_REMEDY: &str =
     "give a name or at least 4 digits of an id, as listed by `roundel nodes`";
 
 /// Returns the boards' ids and names, for [`find_board`].
-pub(super) fn ids_and_names(nodes: &[Node]) -> impl Iterator<Item = (&str, Option<&str>)> {
+pub(super) fn ids_and_names(nodes: &[Member]) -> impl Iterator<Item = (&str, Option<&str>)> {
     nodes
         .iter()
-        .map(|node| (node.hash.as_str(), node.name.as_deref()))
+        .map(|member| (member.node.hash.as_str(), member.node.name.as_deref()))
 }
 
 /// Resolves a full id, an id prefix or a name to the id of the one board that matches.
@@ -247,7 +259,7 @@ pub(super) fn find_board<'a>(
 mod tests {
     use super::*;
 
-    fn node(name: &str, id: char, alive: bool) -> Node {
+    fn node(name: &str, id: char, alive: bool) -> Member {
         serde_json::from_value(json!({
             "name": name, "hash": id.to_string().repeat(64), "addr": "10.0.0.1", "port": 38400,
             "state": if alive { "active" } else { "stop" }, "standing": "member",

@@ -2,13 +2,13 @@
 
 use std::io::{IsTerminal, stdin};
 
-use serde_json::{Value, json};
-
+use crate::client::roster::{is_diskless, label};
 use crate::client::rpc::Client;
-use crate::client::shape::{Cluster, Node};
 use crate::failure::Failure;
 use crate::output::out::note;
 use crate::remove::ask;
+use roundel_service::health::HealthView;
+use roundel_service::method::state::{Cluster, Member};
 
 /// The problems that show that some data is only on offline boards.
 const DATA_OFFLINE: [&str; 3] = ["all_replicas_offline", "data_offline", "files_offline"];
@@ -40,19 +40,19 @@ pub(super) async fn confirm(
     id: &str,
 ) -> Result<(), Failure> {
     // Boards that fail together are found offline one after the other.
-    let is_offline = |it: &Node| !it.alive || it.suspect;
-    let stores = Vec::from_iter(cluster.nodes.iter().filter(|it| !it.is_diskless()));
-    let Some(board) = stores.iter().find(|it| it.hash == id && is_offline(it)) else {
+    let is_offline = |it: &Member| !it.alive || it.suspect;
+    let stores = Vec::from_iter(cluster.nodes.iter().filter(|it| !is_diskless(it)));
+    let Some(board) = stores
+        .iter()
+        .find(|it| it.node.hash == id && is_offline(it))
+    else {
         return Ok(());
     };
-    let health: Value = client
-        .call_as("get_health", &json!({}))
-        .await
-        .unwrap_or_default();
-    let alerts = health["alerts"].as_array().into_iter().flatten();
-    let codes = Vec::from_iter(alerts.filter_map(|it| it["code"].as_str()));
+    let health: HealthView = client.fetch("get_health").await.unwrap_or_default();
+    let codes = Vec::from_iter(health.alerts.iter().map(|it| it.code.as_str()));
     let offline = stores.iter().filter(|it| is_offline(it)).count();
-    let risk = match lack(offline, stores.len(), cluster.copies.unwrap_or(1), &codes) {
+    let copies = cluster.copies.unwrap_or(1).into();
+    let risk = match lack(offline, stores.len(), copies, &codes) {
         Lack::Data => "some keys or files are only on boards that are offline",
         // The manual's steps for a dead board must work in a script.
         Lack::Unknown if stdin().is_terminal() => {
@@ -63,7 +63,8 @@ pub(super) async fn confirm(
     note(&format!(
         "{risk}. If it can still run, switch it on, and retire it with `roundel leave`"
     ));
-    ask(&format!("Remove {}, and give that data up?", board.label()))
+    let name = label(&board.node);
+    ask(&format!("Remove {name}, and give that data up?"))
 }
 
 #[cfg(test)]

@@ -3,17 +3,18 @@
 use std::io::Write;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::args::ClientArgs;
-use crate::client::rpc::Client;
+use crate::client::rpc::{Client, Parsed};
 use crate::client::target;
 use crate::failure::{Failure, Kind};
+use crate::file::earlier::call;
 use crate::file::location::SCHEME;
-use crate::file::session::failure_of;
 use crate::output::out::{Out, escaped, format_ms, note, table};
 use crate::span;
 use roundel_base::time::WallTime;
+use roundel_service::notify::method::{Added, Notifications, Tested};
 
 /// A board waits up to 12 s for the receiver of a test.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -128,26 +129,22 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
         } => {
             let params = json!({"url": url, "name": name, "service": service,
                 "after_s": after.as_secs(), "certificate": certificate});
-            let added = call(
-                &mut client.confidential().await?,
-                "add_notification",
-                params,
-            )
-            .await?;
-            if service.is_none() && added["service"] == "webhook" && !options.json {
-                crate::output::out::note(
+            let secure = &mut client.confidential().await?;
+            let Parsed::<Added> { typed, json } = call(secure, "add_notification", params).await?;
+            if service.is_none() && typed.service == "webhook" && !options.json {
+                note(
                     "this URL gets JSON; if it is ntfy or a heartbeat, repeat this with --service",
                 );
             }
-            let (name, service) = (text_of(&added["name"]), text_of(&added["service"]));
+            let (name, service) = (escaped(&typed.name), escaped(&typed.service));
             (
                 format!("added {name} ({service}); try it with `roundel notify test {name}`\n"),
-                added,
+                json,
             )
         }
         Verb::List(_) => {
-            let all = call(client, "get_notifications", json!({})).await?;
-            (describe(&all, out), all)
+            let Parsed { typed, json } = call(client, "get_notifications", json!({})).await?;
+            (describe(&typed, out), json)
         }
         Verb::Test { name, .. } => return test(client, name.as_deref(), options.json, out).await,
         Verb::Remove { name, .. } => {
@@ -175,10 +172,6 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
     }?)
 }
 
-async fn call(client: &mut Client, method: &str, params: Value) -> Result<Value, Failure> {
-    client.call_as(method, &params).await.map_err(failure_of)
-}
-
 /// Tests every chosen target, even if one fails.
 async fn test(
     client: &mut Client,
@@ -186,16 +179,16 @@ async fn test(
     json: bool,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let all = call(client, "get_notifications", json!({})).await?;
-    let names = rows(&all["targets"]).iter().map(|it| text_of(&it["name"]));
+    let all: Notifications = call(client, "get_notifications", json!({})).await?;
+    let names = all.targets.iter().map(|it| escaped(&it.name));
     let names = name.map_or(names.collect(), |name| vec![name.to_owned()]);
     let mut failed = names
         .is_empty()
         .then(|| Failure::new(Kind::NotFound, "there are no targets", ADD_ONE));
     for name in names {
-        match call(client, "test_notification", json!([name])).await {
-            Ok(result) if json => writeln!(out, "{result}")?,
-            Ok(result) => writeln!(out, "{name}: sent. {}", text_of(&result["next"]))?,
+        match call::<Parsed<Tested>>(client, "test_notification", json!([name])).await {
+            Ok(result) if json => writeln!(out, "{}", result.json)?,
+            Ok(result) => writeln!(out, "{name}: sent. {}", escaped(&result.typed.next))?,
             Err(failure) => {
                 failed
                     .replace(failure.at(&escaped(&name)))
@@ -206,50 +199,37 @@ async fn test(
     failed.map_or(Ok(()), Err)
 }
 
-fn describe(all: &Value, out: &Out) -> String {
+fn describe(all: &Notifications, out: &Out) -> String {
     let mut lines = vec![
         ["NAME", "SERVICE", "HOST", "AFTER", "LAST DELIVERY"]
             .map(String::from)
             .to_vec(),
     ];
-    for target in rows(&all["targets"]) {
-        let mut line = ["name", "service", "host"]
-            .map(|it| text_of(&target[it]))
-            .to_vec();
-        line.push(format_s(target["after_s"].as_u64().unwrap_or(0)));
-        line.push(
-            match (target["error"].as_str(), target["delivered_ms"].as_u64()) {
-                (Some(error), _) => format!("failed: {}", escaped(error)),
-                (None, Some(ms)) => format!("{} UTC", WallTime(ms)),
-                (None, None) => "none yet".to_owned(),
-            },
-        );
-        lines.push(line);
+    for target in &all.targets {
+        let delivery = match (&target.error, target.delivered_ms) {
+            (Some(error), _) => format!("failed: {}", escaped(error)),
+            (None, Some(ms)) => format!("{} UTC", WallTime(ms)),
+            (None, None) => "none yet".to_owned(),
+        };
+        let (name, service) = (escaped(&target.name), escaped(&target.service));
+        let host = escaped(target.host.as_deref().unwrap_or_default());
+        let after = format_s(target.after_s);
+        lines.push(vec![name, service, host, after, delivery]);
     }
     let mut text = String::new();
     match lines.len() {
         1 => note(&format!("there are no targets; {ADD_ONE}")),
         _ => text = table(&lines, out.paint).trim_end().to_owned() + "\n",
     }
-    for target in rows(&all["targets"])
-        .iter()
-        .filter(|it| it["exposed"] == true)
-    {
-        let name = text_of(&target["name"]);
+    for target in all.targets.iter().filter(|it| it.exposed) {
+        let name = escaped(&target.name);
         text += &format!(
             "{name} is older than a revocation; replace it, or run `roundel notify keep {name}`\n"
         );
     }
-    for bucket in rows(&all["buckets"]) {
-        text += &expectation(
-            &text_of(&bucket["bucket"]),
-            bucket["every_s"].as_u64().unwrap_or(0),
-        );
-        text += if bucket["stale"] == true {
-            ", and is overdue\n"
-        } else {
-            "\n"
-        };
+    for it in &all.buckets {
+        text += &expectation(&escaped(&it.bucket), it.every_s);
+        text += if it.stale { ", and is overdue\n" } else { "\n" };
     }
     text
 }
@@ -266,12 +246,4 @@ fn expectation(bucket: &str, every_s: u64) -> String {
 
 fn format_s(seconds: u64) -> String {
     format_ms(seconds.saturating_mul(1_000))
-}
-
-fn rows(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn text_of(value: &Value) -> String {
-    escaped(value.as_str().unwrap_or_default())
 }

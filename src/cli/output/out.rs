@@ -5,6 +5,8 @@
 
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
+pub(crate) use roundel_base::text::counted;
+
 /// The width in columns when the terminal's width is unknown.
 const WIDTH_DEFAULT: usize = 80;
 /// Plausible terminal widths; others are ignored.
@@ -203,12 +205,9 @@ pub fn shortened(text: &str, width: usize) -> String {
         .collect()
 }
 
-/// Formats a count with a noun whose plural ends in `s`: `1 key`, `2 keys`.
-pub(crate) fn counted(count: u64, noun: &str) -> String {
-    match count {
-        1 => format!("1 {noun}"),
-        _ => format!("{count} {noun}s"),
-    }
+/// Puts JSON on one line. This is safe because line breaks only occur between tokens.
+pub(crate) fn one_line(json: &str) -> String {
+    json.replace(['\n', '\r'], " ")
 }
 
 /// Formats a size with a binary unit, such as `1.5 MiB`.

@@ -22,6 +22,7 @@ use crate::replace;
 use roundel_base::text::counted;
 
 use roundel_service::program::check_name_available;
+use roundel_service::program::method::ProgramDiff;
 
 const PROGRAM: &str = "program.json";
 
@@ -141,18 +142,18 @@ pub(super) async fn push(
     if args.json {
         return Ok(writeln!(out, "{}", reply.get())?);
     }
-    warn(&reply);
-    let reply: Value = serde_json::from_str(reply.get()).unwrap_or_default();
+    let diff: ProgramDiff = client.parse(&reply)?;
+    warn(&diff);
     let mut is_same = true;
     for (list, done, would) in [
-        ("added", "added", "would add"),
-        ("changed", "changed", "would change"),
-        ("removed", "removed", "would remove"),
+        (diff.added, "added", "would add"),
+        (diff.changed, "changed", "would change"),
+        (diff.removed, "removed", "would remove"),
     ] {
-        for name in reply[list].as_array().into_iter().flatten() {
+        for name in &list {
             is_same = false;
             let word = if dry { would } else { done };
-            writeln!(out, "{word} {}", escaped(name.as_str().unwrap_or_default()))?;
+            writeln!(out, "{word} {}", escaped(name))?;
         }
     }
     if is_same {
@@ -161,18 +162,14 @@ pub(super) async fn push(
     Ok(())
 }
 
-/// Returns the names that a push would report in this list: `added` or `removed`.
+/// Returns what a push would change.
 async fn preview(
     client: &mut Client,
     program: &Map<String, Value>,
-    list: &str,
-) -> Result<Vec<String>, Failure> {
+) -> Result<ProgramDiff, Failure> {
     let mut program = Value::from(program.clone());
     program["dry"] = true.into();
-    let reply = client.call("set_program", &program).await?;
-    let reply: Value = serde_json::from_str(reply.get()).unwrap_or_default();
-    let names = reply[list].as_array().into_iter().flatten();
-    Ok(names.filter_map(Value::as_str).map(escaped).collect())
+    Ok(client.call_as("set_program", &program).await?)
 }
 
 /// Refuses new methods and aliases that would never run. A board accepts them, because a backup may
@@ -184,7 +181,7 @@ async fn check_names(client: &mut Client, program: &Map<String, Value>) -> Resul
     let names = entries.filter_map(|it| it["name"].as_str());
     let mut taken = Vec::from_iter(names.filter(|it| check_name_available(it, &table).is_err()));
     if !taken.is_empty() {
-        let added = preview(client, program, "added").await?;
+        let added = preview(client, program).await?.added;
         taken.retain(|name| added.iter().any(|it| it == name));
     }
     match taken.is_empty() {
@@ -202,12 +199,12 @@ async fn confirm_removals(
     client: &mut Client,
     program: &Map<String, Value>,
 ) -> Result<(), Failure> {
-    let names = preview(client, program, "removed").await?;
+    let names = preview(client, program).await?.removed;
     match names.is_empty() {
         true => Ok(()),
         false => ask(&format!(
             "Remove {}? This cannot be undone.",
-            names.join(", ")
+            escaped(&names.join(", "))
         )),
     }
 }

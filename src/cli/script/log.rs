@@ -4,56 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::client::args::ClientArgs;
-use crate::client::rpc::{Client, Route};
-use crate::client::shape::{ClusterState, Node, short};
+use crate::client::roster::label_of;
+use crate::client::rpc::{Client, Route, Routed};
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
 use roundel_base::time::WallTime;
+use roundel_service::program::job::ScriptLog;
+use roundel_service::program::log::{Run, RunStatus};
 
 /// The polling interval of `--follow`.
 const FOLLOW_PERIOD: Duration = Duration::from_secs(1);
 const NO_RUNS: &str = "no runs have been logged since the boards started; `roundel script list` \
                        shows the definitions and when they run next";
-
-#[derive(Deserialize)]
-struct Entry {
-    dest: String,
-    result: Option<ScriptLog>,
-    #[serde(default)]
-    error: Value,
-}
-
-#[derive(Deserialize)]
-struct ScriptLog {
-    runs: Vec<Run>,
-    lines: Vec<Line>,
-}
-
-#[derive(Clone, Deserialize, serde::Serialize)]
-struct Run {
-    number: u64,
-    name: String,
-    cause: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    via: Option<String>,
-    time_ms: Option<u64>,
-    ms: Option<u64>,
-    outcome: String,
-    reason: Option<String>,
-    wrote: u32,
-}
-
-#[derive(Clone, Deserialize)]
-struct Line {
-    run: u64,
-    text: String,
-}
 
 /// A run and the board that executed it.
 struct Record {
@@ -79,15 +46,15 @@ impl Records {
             forward: true,
             ..Route::default()
         };
-        let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+        let cluster = client.cluster().await?;
         let reply = client.call_routed("get_script_log", params, &route).await?;
-        let entries: Vec<Entry> = serde_json::from_str(reply.get()).map_err(|error| {
-            Failure::failed(format!("cannot parse the boards' script logs: {error}"))
-        })?;
+        let entries: Vec<Routed<ScriptLog>> =
+            serde_json::from_str(reply.get()).map_err(|error| {
+                Failure::failed(format!("cannot parse the boards' script logs: {error}"))
+            })?;
         let (mut all, mut missing) = (Vec::new(), Vec::new());
         for entry in entries {
-            let node = state.cluster.nodes.iter().find(|it| it.hash == entry.dest);
-            let board_name = escaped(&node.map_or_else(|| short(&entry.dest), Node::label));
+            let board_name = escaped(&label_of(&cluster, &entry.dest));
             let Some(log) = entry.result else {
                 let reason = escaped(entry.error["data"]["reason"].as_str().unwrap_or_default());
                 missing.push(format!(
@@ -118,7 +85,7 @@ impl Records {
         let reason = run.reason.as_ref().map(|it| format!(": {it}"));
         Some(format!(
             "{} on {board_name}{}",
-            run.outcome,
+            outcome(run),
             reason.unwrap_or_default()
         ))
     }
@@ -142,7 +109,7 @@ pub(super) async fn run(
             note(sentence);
         }
         let mut current: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        let is_printable = |it: &&Record| it.run.outcome != "runs" || !follow;
+        let is_printable = |it: &&Record| it.run.outcome != RunStatus::Running || !follow;
         for record in records.all.iter().filter(is_printable) {
             let run_id = format!("{} {:?}", record.run.number, record.run.time_ms);
             if seen
@@ -169,6 +136,10 @@ pub(super) async fn run(
     }
 }
 
+fn outcome(run: &Run) -> String {
+    json!(run.outcome).as_str().unwrap_or_default().to_owned()
+}
+
 fn print(record: &Record, json: bool, out: &mut Out) -> Result<(), Failure> {
     let Record {
         board,
@@ -177,6 +148,10 @@ fn print(record: &Record, json: bool, out: &mut Out) -> Result<(), Failure> {
         lines,
     } = record;
     if json {
+        let mut run = json!(run);
+        // The format of the line always has `reason`, and never the processor time.
+        run["reason"] = json!(record.run.reason);
+        run.as_object_mut().and_then(|it| it.remove("cpu_ms"));
         let line = json!({"board": board, "run": run, "lines": lines});
         return Ok(writeln!(out, "{line}")?);
     }
@@ -191,7 +166,7 @@ fn print(record: &Record, json: bool, out: &mut Out) -> Result<(), Failure> {
         "{time}  {board_name}  {} ({}{via})  {}{took}{}",
         escaped(&run.name),
         escaped(&run.cause),
-        escaped(&run.outcome),
+        outcome(run),
         reason.unwrap_or_default()
     )?;
     for line in lines {

@@ -18,13 +18,14 @@ use super::client::args::ClientArgs;
 use super::client::rpc::{Client, Route};
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, escaped, note, table};
+use super::output::out::{Out, escaped, note, one_line, table};
 use crate::path::read_at_most;
 use folder::Push;
 pub(crate) use program::{MASK, METADATA};
 use program::{Program, Row};
 use roundel_base::text::counted;
 use roundel_base::{limit, text};
+use roundel_service::program::method::ProgramDiff;
 
 /// Arguments of `roundel script`.
 #[derive(Debug, clap::Args)]
@@ -227,11 +228,7 @@ async fn post_job(
     };
     let result = client.call_routed("post_job", params, &route).await?;
     if json || !dry {
-        return Ok(writeln!(
-            out,
-            "{}",
-            result.get().replace(['\n', '\r'], " ")
-        )?);
+        return Ok(writeln!(out, "{}", one_line(result.get()))?);
     }
     let reply: Value = serde_json::from_str(result.get()).unwrap_or_default();
     writeln!(out, "{}", reply["result"])?;
@@ -267,11 +264,9 @@ fn unreadable(path: &std::path::Path, error: &std::io::Error) -> Failure {
     )
 }
 
-/// Prints the warnings in the result of a method that defines something.
-fn warn(result: &RawValue) {
-    let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
-    let warnings = result["warnings"].as_array().into_iter().flatten();
-    for warning in warnings.filter_map(Value::as_str) {
+/// Prints the warnings in the result of `set_program`.
+fn warn(diff: &ProgramDiff) {
+    for warning in &diff.warnings {
         note(&format!("warning: {}", escaped(warning)));
     }
 }
@@ -376,8 +371,7 @@ async fn pause(args: &Pause, paused: bool, out: &mut Out) -> Result<(), Failure>
         .call("set_program", &program::lists(rows.iter(), Some(paused)))
         .await?;
     let done = if paused { "paused" } else { "resumed" };
-    let changed: Value = serde_json::from_str(result.get()).unwrap_or_default();
-    let count = changed["changed"].as_array().map_or(0, Vec::len);
+    let count = client.parse::<ProgramDiff>(&result)?.changed.len();
     let words = match &args.name {
         Some(name) => format!("{done} {}", escaped(name)),
         None => format!("{done} {}", counted(count, "definition")),

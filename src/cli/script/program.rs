@@ -1,11 +1,13 @@
 //! The ring's program as `get_program` returns it, and how its definitions are displayed.
 
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::log::Records;
-use crate::client::rpc::Client;
+use crate::client::rpc::{Client, Parsed};
 use crate::failure::Failure;
 use crate::output::out::{escaped, format_ms};
+use roundel_service::program::show::{DefinitionState, Duty, ProgramView};
 
 /// A kind of definition: its list in the program, its label, and the method that removes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +59,7 @@ impl Kind {
 }
 
 /// The result of `get_program`: all definitions of the ring.
-pub(super) struct Program(Value);
+pub(super) struct Program(Parsed<ProgramView>);
 
 /// One definition of the program.
 pub(super) struct Row<'a> {
@@ -68,21 +70,21 @@ pub(super) struct Row<'a> {
 
 impl Program {
     pub(super) async fn fetch(client: &mut Client) -> Result<Self, Failure> {
-        Ok(Program(client.call_as("get_program", &json!({})).await?))
+        Ok(Program(client.fetch("get_program").await?))
     }
 
     pub(super) fn as_json(&self) -> &Value {
-        &self.0
+        &self.0.json
     }
 
     /// The time zone of the ring, if the owner has set one.
     pub(super) fn zone(&self) -> Option<&str> {
-        self.0["zone"].as_str()
+        self.0.typed.zone.as_deref()
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
         KINDS.into_iter().flat_map(|kind| {
-            let list = self.0[kind.list].as_array().into_iter().flatten();
+            let list = self.0.json[kind.list].as_array().into_iter().flatten();
             list.map(move |json| Row {
                 kind,
                 name: json["name"].as_str().unwrap_or_default(),
@@ -97,7 +99,7 @@ impl Program {
             .zone()
             .map(|zone| format!("time zone for Date: {}", escaped(zone)));
         let mut remarks: Vec<String> = zone.into_iter().collect();
-        let count = self.0["unreadable"].as_u64().unwrap_or_default();
+        let count = self.0.typed.unreadable;
         if count > 0 {
             remarks.push(match count {
                 1 => "1 definition needs a newer release; update this board".into(),
@@ -157,9 +159,14 @@ impl Row<'_> {
         format!("{days} at {at} {}", json["zone"].as_str().unwrap_or("UTC"))
     }
 
+    fn duty(&self) -> Duty {
+        let state = DefinitionState::deserialize(self.json).unwrap_or_default();
+        state.duty.unwrap_or_default()
+    }
+
     /// Describes when a timer fires next.
     pub(super) fn next_firing(&self) -> String {
-        match self.json["duty"]["next_ms"].as_u64() {
+        match self.duty().next_ms {
             None => "–".into(),
             Some(0) => "now".into(),
             Some(ms) => format!("in {}", format_ms(ms)),
@@ -168,7 +175,7 @@ impl Row<'_> {
 
     /// Describes the outcome of the last run.
     pub(super) fn last_run(&self, records: &Records) -> String {
-        if self.json["duty"]["lacks_clock"] == true {
+        if self.duty().lacks_clock {
             return "waiting for the board's clock to be set".into();
         }
         let last = records.last(self.name).filter(|_| self.kind.is_runnable());

@@ -27,7 +27,8 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     let zone = match args.zone.as_deref().or(args.remove.then_some("")) {
         Some(zone) => {
-            warn(&client.call("set_program", &json!({ "zone": zone })).await?);
+            let params = json!({ "zone": zone });
+            warn(&client.call_as("set_program", &params).await?);
             Some(zone.to_owned()).filter(|zone| !zone.is_empty())
         }
         None => Program::fetch(&mut client).await?.zone().map(str::to_owned),

@@ -1,12 +1,11 @@
 //! The shell's directory of boards, for lookup by name, id or address.
 
-use serde::Deserialize;
-
-use crate::client::shape::{NodeState, address, short};
+use crate::client::roster::{address, short};
 use crate::client::target::Found;
 use crate::failure::{Failure, Kind};
 use crate::output::out::escaped;
 use roundel_config::valid::PORT_DEFAULT;
+use roundel_service::method::state::NetworkState;
 
 /// The minimum length of an id prefix that selects a board.
 const ID_DIGITS_MIN: usize = 4;
@@ -26,20 +25,6 @@ pub struct KnownBoard {
     pub state: String,
 }
 
-/// The result of `get_network_state`.
-#[derive(Clone, Debug, Deserialize)]
-pub struct NetworkState {
-    /// Every cluster that the board has discovered.
-    pub clusters: Vec<DiscoveredCluster>,
-}
-
-/// A cluster discovered on the network.
-#[derive(Clone, Debug, Deserialize)]
-pub struct DiscoveredCluster {
-    /// The cluster's boards.
-    pub nodes: Vec<NodeState>,
-}
-
 /// All known boards, sorted by cluster name and id.
 #[derive(Clone, Debug, Default)]
 pub struct Boards(Vec<KnownBoard>);
@@ -49,7 +34,7 @@ impl Boards {
     pub fn learn(&mut self, network: NetworkState) {
         for node in network.clusters.into_iter().flat_map(|it| it.nodes) {
             self.add(KnownBoard {
-                address: address(node.addr.as_deref(), node.port),
+                address: address(&node),
                 name: node.name,
                 id: node.hash,
                 cluster: node.cluster,

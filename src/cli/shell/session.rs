@@ -5,20 +5,21 @@ use std::io::Write;
 use clap::Parser;
 use serde_json::json;
 
-use super::known::{Boards, KnownBoard, NetworkState, list_index, no_such_board};
+use super::known::{Boards, KnownBoard, list_index, no_such_board};
 use super::parse::{Call, Command};
 use super::print::pretty;
 use super::scan::Word;
 use crate::client::args::ClientArgs;
+use crate::client::roster::{label, short};
 use crate::client::rpc::{Client, Route};
-use crate::client::shape::{NodeState, short};
 use crate::client::{pages, target};
 use crate::failure::{Failure, Kind};
 use crate::merge::element::{self, Operation};
 use crate::merge::{count, field};
-use crate::output::out::{Out, Paint, escaped, table};
+use crate::output::out::{Out, Paint, escaped, one_line, table};
 use crate::{get, list, nodes, put, remove, ring, status};
 use roundel_runtime::client::Tls;
+use roundel_service::method::state::Node;
 use roundel_service::method::{Method, Param, Table, Takes};
 use roundel_wire::jsonrpc::nearest;
 
@@ -89,7 +90,7 @@ pub struct Session {
     args: ClientArgs,
     client: Option<Client>,
     /// The state of the current board, once it has been fetched.
-    current: Option<NodeState>,
+    current: Option<Node>,
     boards: Boards,
     methods: Table,
 }
@@ -108,10 +109,7 @@ impl Session {
 
     /// Returns the name of the current board.
     pub fn current(&self) -> Option<String> {
-        let current = self.current.as_ref()?;
-        Some(escaped(
-            current.name.as_deref().unwrap_or(&short(&current.hash)),
-        ))
+        Some(escaped(&label(self.current.as_ref()?)))
     }
 
     /// Returns the names of the known boards.
@@ -134,10 +132,9 @@ impl Session {
     /// # Errors
     /// Fails if no board is found or a call fails.
     pub async fn refresh(&mut self) -> Result<(), Failure> {
-        let no_params = serde_json::Map::new();
         let client = self.client().await?;
-        let current: NodeState = client.call_as("get_node_state", &no_params).await?;
-        let network: NetworkState = client.call_as("get_network_state", &no_params).await?;
+        let current = client.node_state().await?.node;
+        let network = client.fetch("get_network_state").await?;
         self.current = Some(current);
         self.boards.learn(network);
         Ok(())
@@ -241,7 +238,7 @@ impl Session {
             }
         };
         match self.args.json {
-            true => writeln!(out, "{}", result.get().replace(['\n', '\r'], " "))?,
+            true => writeln!(out, "{}", one_line(result.get()))?,
             false => writeln!(out, "{}", pretty(result.get(), out.paint))?,
         }
         Ok(())
@@ -259,9 +256,7 @@ impl Session {
             return Err(no_such_board(query));
         }
         let mut client = target::client(&self.args, target::resolve(query).await?)?;
-        let state: NodeState = client
-            .call_as("get_node_state", &serde_json::Map::new())
-            .await?;
+        let state = client.node_state().await?.node;
         Ok(KnownBoard {
             name: state.name,
             id: state.hash,
@@ -284,17 +279,14 @@ impl Session {
         };
         let at = target::resolve(&at.ok_or_else(|| no_such_board(query))?).await?;
         let mut client = target::client(&self.args, at)?;
-        let current: NodeState = client
-            .call_as("get_node_state", &serde_json::Map::new())
-            .await?;
-        let name = current.name.clone().unwrap_or_else(|| short(&current.hash));
+        let current = client.node_state().await?.node;
         let line = match self.args.json {
             true => json!({"name": current.name, "id": current.hash, "cluster": current.cluster,
                 "address": at})
             .to_string(),
             false => format!(
                 "using {} ({}) of cluster {} at http://{at}",
-                escaped(&name),
+                escaped(&label(&current)),
                 short(&current.hash),
                 escaped(&current.cluster)
             ),
@@ -334,14 +326,8 @@ impl Session {
     async fn list(&mut self, out: &mut Out) -> Result<(), Failure> {
         if self.args.json {
             let client = self.client().await?;
-            let result = client
-                .call("get_network_state", &serde_json::Map::new())
-                .await?;
-            return Ok(writeln!(
-                out,
-                "{}",
-                result.get().replace(['\n', '\r'], " ")
-            )?);
+            let result = client.call("get_network_state", &json!({})).await?;
+            return Ok(writeln!(out, "{}", one_line(result.get()))?);
         }
         self.refresh().await?;
         self.show(|_| true, out)

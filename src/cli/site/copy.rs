@@ -4,9 +4,10 @@ use serde_json::json;
 
 use super::{EVERYTHING, call, report, size};
 use crate::client::args::ClientArgs;
-use crate::client::rpc::Client;
+use crate::client::rpc::{Client, Parsed};
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
+use roundel_site::result::CopyChange;
 
 /// Arguments of `roundel site keep`.
 #[derive(Debug, clap::Args)]
@@ -62,19 +63,18 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         "accept_removals": args.accept_removals.then_some(true), "stop": args.stop.then_some(true),
         "normal": (args.normal || args.forget_normal).then_some(args.normal),
     });
-    let result =
+    let result: Parsed<CopyChange> =
         super::retry_until_announced(async || call(board, "set_copy", params.clone()).await)
             .await?;
-    let bucket = result["bucket"].as_str().unwrap_or_default();
+    let bucket = result.typed.bucket.unwrap_or_default();
     let text = match args.stop {
         true if share == EVERYTHING => format!("stopped copying {site}; what has arrived stays"),
         false if share == EVERYTHING => format!("keeping a copy of {site} in the buckets {site}.*"),
         true => format!("stopped copying {share} from {site}; what has arrived stays"),
         false => format!("keeping a copy of {share} from {site} in ring:{bucket}"),
     };
-    report(&result, &text, &args.client, out)?;
-    let accepted = result["accepted"].as_array().into_iter().flatten();
-    let accepted = Vec::from_iter(accepted.filter_map(|it| it.as_str())).join(", ");
+    report(&result.json, &text, &args.client, out)?;
+    let accepted = result.typed.accepted.unwrap_or_default().join(", ");
     if !accepted.is_empty() && !args.client.json {
         note(&escaped(&format!("accepted the removals in {accepted}")));
     } else if !args.stop && !args.client.json {

@@ -4,14 +4,16 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::Path;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::state::{details, lacks_encryption};
 use super::{call, ring};
 use crate::client::args::ClientArgs;
-use crate::client::rpc::Client;
+use crate::client::rpc::{Client, Parsed};
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, note};
 use crate::secret::read_secret;
+use roundel_site::result::CopyKey;
 
 /// Bytes that are read of a file with a key or a password.
 const SECRET_BYTES_MAX: u64 = 4_096;
@@ -39,25 +41,24 @@ pub(super) async fn sheet(
     out: &mut Out,
 ) -> Result<(), Failure> {
     let (site, state) = (escaped(&args.site), ring::find(board, &args.site).await);
-    if state.as_ref().is_some_and(|it| it.lacks_encryption()) {
+    if lacks_encryption(&state) {
         let what = "this board's release does not encrypt copies, so it has no sheet";
         return Err(Failure::new(Kind::Failed, what, "update the ring first"));
     }
     let secure = &mut board.confidential().await?;
-    let result = call(secure, "get_copy_key", json!({"site": args.site})).await?;
-    let key = escaped(result["key"].as_str().unwrap_or_default());
+    let result: Parsed<CopyKey> = call(secure, "get_copy_key", json!({"site": args.site})).await?;
+    let key = escaped(&result.typed.key);
     match args.client.json {
-        true => writeln!(out, "{result}")?,
+        true => writeln!(out, "{}", result.json)?,
         false => write!(out, "{}", sheet_text(&site, &key))?,
     }
     // A sheet that could not be written must not count as confirmed.
     out.flush()?;
-    let has_sheet = state
-        .and_then(|it| it.encryption)
-        .is_some_and(|it| it.has_sheet);
+    let encryption = details(&state).ring.encryption.as_ref();
+    let has_sheet = encryption.is_some_and(|it| it.has_sheet);
     if args.confirm {
         let params = json!({"name": args.site, "has_sheet": true});
-        call(board, "set_site", params).await?;
+        call::<Value>(board, "set_site", params).await?;
     }
     match (args.confirm, has_sheet) {
         _ if args.client.json => {}
@@ -113,7 +114,8 @@ pub(super) async fn unlock(
     site: &str,
     file: Option<&Path>,
 ) -> Result<(), Failure> {
-    let encryption = ring::find(board, site).await.and_then(|it| it.encryption);
+    let state = ring::find(board, site).await;
+    let encryption = details(&state).ring.encryption.as_ref();
     if !encryption.is_some_and(|it| it.is_locked) {
         return Ok(());
     }
@@ -132,7 +134,7 @@ pub(super) async fn unlock(
         )
     })?;
     let params = json!({"site": site, "secret": secret});
-    call(&mut board.confidential().await?, "unlock_copy", params).await?;
+    call::<Value>(&mut board.confidential().await?, "unlock_copy", params).await?;
     Ok(())
 }
 

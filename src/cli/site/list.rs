@@ -5,11 +5,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
-use super::state::{CopyState, Site, some_of};
+use super::state::{self, contents, details, findings, progress};
 use super::{EVERYTHING, GET_SITES, failure_of, sites};
 use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::output::out::{Out, Paint, counted, escaped, format_bytes, format_ms, note};
+use roundel_site::result::{CopyRow, PartRow, SiteDetails, SiteRow};
 
 /// Prints the sites.
 pub(super) async fn run(board: &mut Client, json: bool, out: &mut Out) -> Result<(), Failure> {
@@ -17,41 +18,41 @@ pub(super) async fn run(board: &mut Client, json: bool, out: &mut Out) -> Result
         let result = board.call(GET_SITES, &json!({})).await;
         return Ok(writeln!(out, "{}", result.map_err(failure_of)?.get())?);
     }
-    let state = sites(board).await?;
-    for (index, site) in state.sites.iter().enumerate() {
-        if index > 0 && !state.restricted {
+    let list = sites(board).await?;
+    for (index, site) in list.sites.iter().enumerate() {
+        if index > 0 && !list.restricted {
             writeln!(out)?;
         }
         let name = out.paint.strong(&escaped(&site.name));
         let link = link(site, out.paint);
         writeln!(out, "{name}: {link}")?;
-        if !state.restricted {
-            show_settings(site, state.port, out)?;
+        if !list.restricted {
+            show_settings(details(site), list.port, out)?;
             show_outgoing(site, out)?;
             show_incoming(site, out)?;
         }
     }
-    let files = state.files_only_at_home.iter();
+    let files = list.files_only_at_home.iter().flatten();
     let files = files.map(|(bucket, count)| format!("{} in {bucket}", counted(*count, "file")));
-    let at_home = Vec::from_iter(state.only_at_home.iter().cloned().chain(files));
+    let at_home = Vec::from_iter(list.only_at_home.into_iter().flatten().chain(files));
     if !at_home.is_empty() {
         let buckets = out.paint.warn(&escaped(&at_home.join(", ")));
         writeln!(out, "\nonly at home: {buckets}")?;
     }
     out.flush()?;
-    if state.sites.is_empty() {
+    if list.sites.is_empty() {
         note("this ring has no sites; see `roundel site --help` to pair it with another ring");
-    } else if state.restricted {
+    } else if list.restricted {
         note("to see the copies, add --key FILE or --token TOKEN, or run this on a board");
     }
     Ok(())
 }
 
-fn link(site: &Site, paint: Paint) -> String {
+fn link(site: &SiteRow, paint: Paint) -> String {
     if !site.paired {
         return paint.warn("invited; the invitation has not been used yet");
     }
-    match (site.linked, &site.board, site.last_seen_ago_s) {
+    match (site.linked, &details(site).board, site.last_seen_ago_s) {
         (true, Some(board), _) => format!("{} (board {})", paint.good("linked"), escaped(board)),
         (true, None, _) => paint.good("linked"),
         (false, _, Some(seconds)) => paint.bad(&format!("no link, last seen {}", ago(seconds))),
@@ -59,7 +60,7 @@ fn link(site: &Site, paint: Paint) -> String {
     }
 }
 
-fn show_settings(site: &Site, port: u16, out: &mut Out) -> io::Result<()> {
+fn show_settings(site: &SiteDetails, port: u16, out: &mut Out) -> io::Result<()> {
     let way = match &site.through {
         Some(server) => format!("meets through {server}"),
         None if site.invited => format!("connects to port {port}"),
@@ -94,20 +95,23 @@ fn show_settings(site: &Site, port: u16, out: &mut Out) -> io::Result<()> {
 }
 
 /// Prints this ring's shares, and the site's copies of them.
-fn show_outgoing(site: &Site, out: &mut Out) -> io::Result<()> {
-    let name = &site.name;
+fn show_outgoing(site: &SiteRow, out: &mut Out) -> io::Result<()> {
+    let (name, details) = (&site.name, details(site));
+    let ring = &details.ring;
     let unknown = match site.linked {
-        true if site.shares_ring && !site.remote_copies.is_empty() => "it keeps only single copies",
+        true if ring.shares_ring && !details.remote_copies.is_empty() => {
+            "it keeps only single copies"
+        }
         true => "it keeps no copy yet",
         false => "its copy is unknown without a link",
     };
-    if let Some(copy) = &site.remote_ring_copy {
+    if let Some(copy) = &ring.remote_ring_copy {
         show_copy(&format!("everything from here, kept at {name}"), copy, out)?;
         show_encryption(site, out)?;
-        let mut parts = site.remote_copies.clone();
-        parts.retain(|it| it.objects > 0 || !site.left_out.contains(&it.share));
+        let mut parts = details.remote_copies.clone();
+        parts.retain(|it| it.objects > 0 || !ring.left_out.contains(&it.share));
         show_parts(copy, &parts, out)?;
-    } else if site.shares_ring {
+    } else if ring.shares_ring {
         writeln!(
             out,
             "  everything from here, shared with {}: {unknown}",
@@ -115,75 +119,82 @@ fn show_outgoing(site: &Site, out: &mut Out) -> io::Result<()> {
         )?;
         show_encryption(site, out)?;
     }
-    if !site.left_out.is_empty() {
-        detail(&format!("left out: {}", site.left_out.join(", ")), out)?;
+    if !ring.left_out.is_empty() {
+        detail(&format!("left out: {}", ring.left_out.join(", ")), out)?;
     }
-    let mut held = site.remote_copies.iter().filter(|it| it.held);
-    if held.any(|it| site.left_out.contains(&it.share)) {
+    let mut held = details.remote_copies.iter().filter(|it| it.held);
+    if held.any(|it| ring.left_out.contains(&it.share)) {
         detail(
             "what you have left out is held there until the keeper accepts its removal",
             out,
         )?;
     }
-    for copy in site.remote_copies.iter().filter(|it| !it.part) {
+    for copy in details
+        .remote_copies
+        .iter()
+        .filter(|it| it.part != Some(true))
+    {
         let title = format!("{} from here, kept at {name}", copy.share);
         show_copy(&title, copy, out)?;
-        if !site.shares_ring && !site.shares.contains(&copy.share) {
+        if !ring.shares_ring && !details.shares.contains(&copy.share) {
             detail("not shared now, so it is not updated", out)?;
         }
     }
-    for share in without_copy(&site.shares, &site.remote_copies) {
+    for share in without_copy(&details.shares, &details.remote_copies) {
         let line = escaped(&format!("{share} from here, shared with {name}: {unknown}"));
         writeln!(out, "  {line}")?;
     }
     Ok(())
 }
 
-fn show_encryption(site: &Site, out: &mut Out) -> io::Result<()> {
-    let Some(encryption) = &site.encryption else {
+fn show_encryption(site: &SiteRow, out: &mut Out) -> io::Result<()> {
+    let ring = &details(site).ring;
+    let Some(encryption) = &ring.encryption else {
         return Ok(());
     };
-    detail(&encryption.describe(&site.name), out)?;
-    let openers = encryption.openers(&site.name).filter(|_| site.shares_ring);
+    detail(&state::describe_encryption(encryption, &site.name), out)?;
+    let openers = state::openers(encryption, &site.name).filter(|_| ring.shares_ring);
     openers.iter().try_for_each(|it| detail(it, out))
 }
 
 /// Prints the copies that this ring keeps or restores, and the site's other offers.
-fn show_incoming(site: &Site, out: &mut Out) -> io::Result<()> {
-    let name = &site.name;
-    if let Some(restore) = &site.ring_restore {
-        let what = match restore.only_keys {
+fn show_incoming(site: &SiteRow, out: &mut Out) -> io::Result<()> {
+    let (name, details) = (&site.name, details(site));
+    let ring = &details.ring;
+    if let Some(restore) = &ring.ring_restore {
+        let found = findings(restore);
+        let what = match found.only_keys {
             true => "keys and scripts",
             false => "everything",
         };
         show_copy(&format!("restore of {what} from {name}"), restore, out)?;
-        show_parts(restore, &site.copies, out)?;
-        if let Some(folder) = &restore.report {
+        show_parts(restore, &details.copies, out)?;
+        if let Some(folder) = &found.report {
             detail(&format!("report: ring:{folder}"), out)?;
         }
-        restore.note.iter().try_for_each(|it| detail(it, out))?;
+        found.note.iter().try_for_each(|it| detail(it, out))?;
     }
-    if let Some(copy) = &site.ring_copy {
+    if let Some(copy) = &ring.ring_copy {
         show_copy(&format!("everything from {name}, kept here"), copy, out)?;
         show_limit(copy, out)?;
-        show_parts(copy, &site.copies, out)?;
-    } else if site.offers_ring {
+        show_parts(copy, &details.copies, out)?;
+    } else if ring.offers_ring {
         writeln!(
             out,
             "  everything from {}: offered, but not kept here",
             escaped(name)
         )?;
-        let command = site.command("keep", EVERYTHING, "--max SIZE");
+        let command = state::command(site, "keep", EVERYTHING, "--max SIZE");
         detail(&format!("to keep a copy: {command}"), out)?;
     }
-    for copy in site.copies.iter().filter(|it| !it.part) {
+    for copy in details.copies.iter().filter(|it| it.part != Some(true)) {
         let share = &copy.share;
         let action = if copy.restore {
             "restore to"
         } else {
             "kept in"
         };
-        let target = match &copy.bucket {
+        let target = match copy.bucket.clone().flatten() {
             Some(bucket) => format!("ring:{bucket}"),
             None => "this ring's keys".to_owned(),
         };
@@ -191,22 +202,23 @@ fn show_incoming(site: &Site, out: &mut Out) -> io::Result<()> {
         show_copy(&title, copy, out)?;
         show_limit(copy, out)?;
     }
-    let offered = if site.offers_ring {
+    let offered = if ring.offers_ring {
         &[][..]
     } else {
-        &site.offered
+        &details.offered
     };
-    for share in without_copy(offered, &site.copies) {
+    for share in without_copy(offered, &details.copies) {
         let line = escaped(&format!("{share} from {name}: offered, but not kept here"));
         writeln!(out, "  {line}")?;
-        let command = site.command("keep", share, "--max SIZE");
+        let command = state::command(site, "keep", share, "--max SIZE");
         detail(&format!("to keep a copy: {command}"), out)?;
     }
     Ok(())
 }
 
-fn show_limit(copy: &CopyState, out: &mut Out) -> io::Result<()> {
-    let (false, Some(max), Some(days)) = (copy.restore, copy.max_bytes, copy.keep_days) else {
+fn show_limit(copy: &CopyRow, out: &mut Out) -> io::Result<()> {
+    let (false, Some(Some(max)), Some(Some(days))) = (copy.restore, copy.max_bytes, copy.keep_days)
+    else {
         return Ok(());
     };
     let (max, old) = (format_bytes(max), format_bytes(copy.old_bytes));
@@ -218,31 +230,43 @@ fn show_limit(copy: &CopyState, out: &mut Out) -> io::Result<()> {
 }
 
 /// Prints one line for each part of a whole ring. A board with 0.2.0 lists them among the `copies`.
-fn show_parts(whole: &CopyState, copies: &[CopyState], out: &mut Out) -> io::Result<()> {
+fn show_parts(whole: &CopyRow, copies: &[CopyRow], out: &mut Out) -> io::Result<()> {
     let paint = out.paint;
-    let mut show = |part: &CopyState, title: &str, state: String| {
-        let bucket = part.bucket.as_ref().filter(|it| **it != part.share);
-        let place = bucket.map(|it| format!(" in ring:{it}"));
+    let mut show = |title: &str, share: &str, bucket: Option<String>, state: String| {
+        let place = bucket
+            .filter(|it| it != share)
+            .map(|it| format!(" in ring:{it}"));
         let title = escaped(&format!("{title}{}", place.unwrap_or_default()));
         writeln!(out, "    {title}: {state}")
     };
-    if whole.parts.is_empty() {
-        let mut parts = copies
-            .iter()
-            .filter(|it| it.part && it.restore == whole.restore);
-        return parts
-            .try_for_each(|it| show(it, it.share.trim_end_matches(':'), describe(it, paint)));
+    let parts = state::parts(whole);
+    for it in copies.iter().filter(|_| parts.is_empty()) {
+        if it.part == Some(true) && it.restore == whole.restore {
+            let (title, bucket) = (it.share.trim_end_matches(':'), it.bucket.clone().flatten());
+            show(title, &it.share, bucket, describe(it, paint))?;
+        }
     }
-    (whole.parts.iter()).try_for_each(|it| show(it, &it.title, describe_part(it, whole, paint)))
+    for it in parts {
+        let state = describe_part(it, whole, paint);
+        show(&it.title, &it.share, it.bucket.clone(), state)?;
+    }
+    Ok(())
 }
 
 /// Returns what there is of one part, and as of when.
-fn describe_part(part: &CopyState, whole: &CopyState, paint: Paint) -> String {
-    let amount = part.progress().filter(|_| !whole.done);
-    let amount = amount.unwrap_or_else(|| part.contents());
-    let mut facts = vec![amount];
+fn describe_part(part: &PartRow, whole: &CopyRow, paint: Paint) -> String {
+    let totals = CopyRow {
+        share: part.share.clone(),
+        objects: part.objects,
+        bytes: part.bytes,
+        lacking: part.lacking,
+        lacking_bytes: part.lacking_bytes,
+        ..CopyRow::default()
+    };
+    let amount = progress(&totals).filter(|_| !whole.done);
+    let mut facts = vec![amount.unwrap_or_else(|| contents(&totals))];
     if whole.restore {
-        let is_incomplete = whole.missing_parts.contains(&part.title);
+        let is_incomplete = findings(whole).missing_parts.contains(&part.title);
         facts.extend(is_incomplete.then(|| paint.bad("the copy was incomplete")));
         let is_lacking = whole.done && part.lacking > 0;
         facts.extend(is_lacking.then(|| paint.bad(&format!("{} missing", part.lacking))));
@@ -258,28 +282,26 @@ fn describe_part(part: &CopyState, whole: &CopyState, paint: Paint) -> String {
     facts.join(", ")
 }
 
-fn without_copy<'a>(shares: &'a [String], copies: &[CopyState]) -> Vec<&'a String> {
+fn without_copy<'a>(shares: &'a [String], copies: &[CopyRow]) -> Vec<&'a String> {
     let is_kept = |share: &String| copies.iter().any(|it| !it.restore && it.share == *share);
     shares.iter().filter(|share| !is_kept(share)).collect()
 }
 
 /// Returns the state of a copy, and its size or progress.
-fn describe(copy: &CopyState, paint: Paint) -> String {
+fn describe(copy: &CopyRow, paint: Paint) -> String {
     let state = match copy {
-        CopyState { stopped: true, .. } => return paint.warn("stopped"),
-        CopyState {
-            earlier_ring: true, ..
-        } => paint.warn("of the earlier ring"),
-        CopyState { missing: 1.., .. } => paint.bad("ended with files missing"),
-        _ if copy.is_partial() => paint.bad("restored in part"),
-        CopyState { done: true, .. } => paint.good("done"),
-        CopyState { held: true, .. } => paint.bad("held"),
-        CopyState { running: true, .. } => "copying".to_owned(),
+        _ if findings(copy).stopped => return paint.warn("stopped"),
+        _ if copy.earlier_ring => paint.warn("of the earlier ring"),
+        _ if copy.missing > Some(0) => paint.bad("ended with files missing"),
+        _ if state::is_partial(copy) => paint.bad("restored in part"),
+        CopyRow { done: true, .. } => paint.good("done"),
+        CopyRow { held: true, .. } => paint.bad("held"),
+        CopyRow { running: true, .. } => "copying".to_owned(),
         _ if copy.problem.is_some() => paint.bad("needs attention"),
-        _ if copy.is_behind() => paint.warn("waiting"),
+        _ if state::is_behind(copy) => paint.warn("waiting"),
         _ => paint.good("complete"),
     };
-    let amount = copy.progress().unwrap_or_else(|| copy.contents());
+    let amount = progress(copy).unwrap_or_else(|| contents(copy));
     // The totals of a finished restore do not survive a restart.
     match copy.done && copy.objects == 0 {
         true => state,
@@ -287,15 +309,18 @@ fn describe(copy: &CopyState, paint: Paint) -> String {
     }
 }
 
-fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
+fn show_copy(title: &str, copy: &CopyRow, out: &mut Out) -> io::Result<()> {
     let paint = out.paint;
     writeln!(out, "  {}: {}", escaped(title), describe(copy, paint))?;
-    copy.pace().iter().try_for_each(|it| detail(it, out))?;
+    state::pace(copy)
+        .iter()
+        .try_for_each(|it| detail(it, out))?;
     if !copy.restore {
         let age = copy.whole_at.map(age_of);
-        let age = age.unwrap_or_else(|| match &copy.waiting_parts[..] {
+        let waiting = copy.ring.as_ref().map_or(&[][..], |it| &it.waiting_parts);
+        let age = age.unwrap_or_else(|| match waiting {
             [] => "none yet".to_owned(),
-            parts => format!("none yet of {}", some_of(parts)),
+            parts => format!("none yet of {}", state::some_of(parts)),
         });
         detail(&format!("last complete copy: {age}"), out)?;
     }

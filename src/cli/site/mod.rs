@@ -14,15 +14,16 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::client::args::ClientArgs;
 use crate::client::rpc::{Client, RpcError};
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped};
+use roundel_site::result::SiteList;
 use roundel_wire::jsonrpc::Code;
-use state::Sites;
 
 pub(crate) use list::ago;
 
@@ -116,13 +117,16 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     }
 }
 
-async fn sites(board: &mut Client) -> Result<Sites, Failure> {
-    let sites = board.call_as(GET_SITES, &json!({})).await;
-    sites.map_err(failure_of)
+async fn sites(board: &mut Client) -> Result<SiteList, Failure> {
+    board.fetch(GET_SITES).await.map_err(failure_of)
 }
 
 /// Calls a method. Members of `params` that are null are left out.
-async fn call(board: &mut Client, method: &str, mut params: Value) -> Result<Value, Failure> {
+async fn call<T: DeserializeOwned>(
+    board: &mut Client,
+    method: &str,
+    mut params: Value,
+) -> Result<T, Failure> {
     if let Some(members) = params.as_object_mut() {
         members.retain(|_, value| !value.is_null());
     }

@@ -7,10 +7,11 @@ use serde_json::json;
 
 use super::{call, report, sites};
 use crate::client::args::ClientArgs;
-use crate::client::rpc::Client;
+use crate::client::rpc::{Client, Parsed};
 use crate::failure::Failure;
 use crate::output::out::{Out, counted, escaped, format_ms, note};
 use crate::output::progress::Progress;
+use roundel_site::result::{Invited, Paired};
 
 /// The reply timeout of `add_site`, which may dial for 20 s.
 const ADD_TIMEOUT: Duration = Duration::from_secs(40);
@@ -80,9 +81,9 @@ pub(super) async fn invite(
         "through": args.through, "as": args.own_name, "map_port": args.map_port.then_some(true),
         "nearby": args.nearby.then_some(true),
     });
-    let result = call(&mut board.confidential().await?, "invite_site", params).await?;
-    let invitation = result["invitation"].as_str().unwrap_or_default();
-    report(&result, invitation, &args.client, out)?;
+    let secure = &mut board.confidential().await?;
+    let result: Parsed<Invited> = call(secure, "invite_site", params).await?;
+    report(&result.json, &result.typed.invitation, &args.client, out)?;
     if args.client.json {
         return Ok(());
     }
@@ -96,7 +97,7 @@ pub(super) async fn invite(
             board.address().port()
         ));
     }
-    let seconds = result["expires_s"].as_u64().unwrap_or_default();
+    let seconds = result.typed.expires_s;
     note(&format!(
         "send the invitation privately to the owner of {}, who runs `roundel site add INVITATION` \
          or pastes it into the web page. It works once, within {}",
@@ -116,11 +117,11 @@ pub(super) async fn add(board: &mut Client, args: &AddArgs, out: &mut Out) -> Re
     let board = &mut board.with_answer_time_max(ADD_TIMEOUT);
     let params = json!({"invitation": invitation, "name": args.name});
     let progress = Progress::new("connecting to the other ring", "", None);
-    let result = progress.during(call(board, "add_site", params)).await?;
-    let name = result["name"].as_str().unwrap_or_default();
-    let boards = counted(result["boards"].as_u64().unwrap_or_default(), "board");
+    let result: Parsed<Paired> = progress.during(call(board, "add_site", params)).await?;
+    let name = &result.typed.name;
+    let boards = counted(result.typed.boards, "board");
     let text = format!("paired with {name} ({boards})");
-    report(&result, &text, &args.client, out)?;
+    report(&result.json, &text, &args.client, out)?;
     if !args.client.json {
         let name = escaped(name);
         note(&format!(

@@ -7,15 +7,16 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::state::{CopyState, Site};
+use super::state::{self, contents, details, findings};
 use super::{EVERYTHING, KEYS, call, key, report, retry_until_announced, ring, sites};
 use crate::client::args::ClientArgs;
-use crate::client::rpc::Client;
+use crate::client::rpc::{Client, Parsed};
 use crate::failure::{Failure, Kind};
 use crate::file::earlier;
 use crate::output::out::{Out, counted, escaped, format_ms, note};
 use crate::output::progress::{StatusLine, clear_line};
 use roundel_base::time::WallTime;
+use roundel_site::result::{CopyChange, CopyRow, SiteRow};
 
 /// Each poll makes the board ask all other boards.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -122,10 +123,11 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
             earlier.report(args.client.json);
         }
     }
-    let site = ring::find(board, &args.site).await.unwrap_or_default();
-    let is_whole = site.remote_ring_copy.is_some();
+    let site = ring::find(board, &args.site).await;
+    let ring = &details(&site).ring;
+    let is_whole = ring.remote_ring_copy.is_some();
     if refused.is_ok() && args.share.is_none() && !args.client.json {
-        note(match is_whole && site.encryption.is_some() {
+        note(match is_whole && ring.encryption.is_some() {
             true => "a copy has no S3 keys, tokens, webhooks or share links",
             false => "a copy has no S3 keys, tokens, webhooks, share links, scripts or strong keys",
         });
@@ -163,28 +165,33 @@ async fn restore_ring(board: &mut Client, args: &Args, out: &mut Out) -> Result<
 async fn finish_ring(
     board: &mut Client,
     args: &Args,
-    (copy, mut result): (&CopyState, Value),
+    (copy, mut result): (&CopyRow, Value),
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let site = &args.site;
+    let (site, found) = (&args.site, findings(copy));
     // The totals of a whole ring count only files.
-    let total = copy.parts.last().filter(|_| copy.only_keys).unwrap_or(copy);
+    let (objects, bytes) = match state::parts(copy).last() {
+        Some(keys) if found.only_keys => (keys.objects, keys.bytes),
+        _ => (copy.objects, copy.bytes),
+    };
     if let Some(members) = result.as_object_mut() {
-        members.insert("objects".to_owned(), total.objects.into());
-        members.insert("bytes".to_owned(), total.bytes.into());
+        members.insert("objects".to_owned(), objects.into());
+        members.insert("bytes".to_owned(), bytes.into());
     }
-    let text = match copy.only_keys {
+    let text = match found.only_keys {
         true => format!("restored the keys and scripts from {site}"),
-        false => format!("restored {} from {site}", copy.contents()),
+        false => format!("restored {} from {site}", contents(copy)),
     };
     if !args.client.json {
-        ring::note_restored(board, site, copy).await;
+        ring::note_restored(board, site, found).await;
     }
-    if copy.is_partial() {
-        let what = match copy.missing {
+    if state::is_partial(copy) {
+        let what = match copy.missing.unwrap_or(0) {
             0 => format!("{text}, but not all"),
             // The copy does not know how many files such a part had.
-            _ if copy.only_keys || !copy.missing_parts.is_empty() => format!("{text}, but not all"),
+            _ if found.only_keys || !found.missing_parts.is_empty() => {
+                format!("{text}, but not all")
+            }
             count => format!("{text}, but {} did not come back", counted(count, "file")),
         };
         let next = escaped(copy.problem.as_deref().unwrap_or_default());
@@ -197,15 +204,11 @@ async fn finish_ring(
 async fn kept_shares(board: &mut Client, args: &Args) -> Result<Vec<String>, Failure> {
     let (name, all) = (&args.site, sites(board).await?.sites);
     let site = all.into_iter().find(|site| site.name == *name);
-    if args.as_of.is_none()
-        && site
-            .as_ref()
-            .is_some_and(|it| it.remote_ring_copy.is_some())
-    {
+    let site = site.and_then(|it| it.details).unwrap_or_default();
+    if args.as_of.is_none() && site.ring.remote_ring_copy.is_some() {
         return Ok(vec![EVERYTHING.to_owned()]);
     }
-    let shares = site.into_iter().flat_map(|site| site.remote_copies);
-    let shares: Vec<String> = shares.map(|copy| copy.share).collect();
+    let shares = Vec::from_iter(site.remote_copies.into_iter().map(|copy| copy.share));
     let what = format!(
         "no site {} that keeps copies of this ring is linked",
         escaped(name)
@@ -221,11 +224,11 @@ async fn kept_shares(board: &mut Client, args: &Args) -> Result<Vec<String>, Fai
 async fn finish(
     board: &mut Client,
     args: &Args,
-    (share, mut result): (&String, Value),
+    (share, change): (&String, Parsed<CopyChange>),
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let site = &args.site;
-    let target = match result["bucket"].as_str() {
+    let (site, bucket, mut result) = (&args.site, change.typed.bucket, change.json);
+    let target = match &bucket {
         Some(bucket) => format!("ring:{bucket}"),
         None => share.clone(),
     };
@@ -240,19 +243,19 @@ async fn finish(
         return report(&result, &text, &args.client, out);
     }
     let copy = wait(board, args, share).await?;
-    if copy.only_keys {
+    if findings(&copy).only_keys {
         return finish_ring(board, args, (&copy, result), out).await;
     }
     if let Some(members) = result.as_object_mut() {
         members.insert("objects".to_owned(), copy.objects.into());
         members.insert("bytes".to_owned(), copy.bytes.into());
     }
-    let mut text = format!("restored {} from {site} to {target}", copy.contents());
+    let mut text = format!("restored {} from {site} to {target}", contents(&copy));
     if let Some(time_ms) = copy.whole_at.filter(|_| args.as_of.is_some()) {
         text += &format!(", as the copy was at {} UTC", WallTime(time_ms));
         result["as_of"] = time_ms.into();
     }
-    if copy.missing > 0 {
+    if copy.missing > Some(0) {
         let next = escaped(copy.problem.as_deref().unwrap_or_default());
         return Err(Failure::new(
             Kind::Failed,
@@ -264,8 +267,8 @@ async fn finish(
     if !args.old && !args.client.json {
         note_gaps(board, args, share).await?;
     }
-    if copy.public && !args.client.json {
-        note(&escaped(&match result["bucket"] == **share {
+    if copy.public == Some(true) && !args.client.json {
+        note(&escaped(&match bucket.as_ref() == Some(share) {
             true => format!("{target} is public again"),
             false => format!("the original was public; see `roundel share {target} --public`"),
         }));
@@ -275,15 +278,13 @@ async fn finish(
 
 /// Says what the restored state may lack.
 async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), Failure> {
-    let sites = sites(board).await?.sites.into_iter();
-    let mut copies = sites
-        .filter(|it| it.name == args.site)
-        .flat_map(|it| it.remote_copies);
+    let all = sites(board).await?.sites;
+    let site = all.iter().filter(|it| it.name == args.site);
+    let mut copies = site.flat_map(|it| &details(it).remote_copies);
     let kept = copies.find(|it| it.share == share);
+    let is_part = kept.is_some_and(|it| it.part == Some(true));
     // Another problem, such as that this is a new ring, can hide a hold.
-    let has_old = kept
-        .as_ref()
-        .is_some_and(|it| it.problem.is_some() && it.old_bytes > 0 && !it.part);
+    let has_old = kept.is_some_and(|it| it.problem.is_some() && it.old_bytes > 0) && !is_part;
     if has_old && !args.old && args.as_of.is_none() {
         note(
             "check the files: overwritten ones have their latest content, also after an attack. \
@@ -293,7 +294,7 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
         );
     }
     match kept {
-        Some(kept) if kept.held && kept.part && args.as_of.is_none() => note(
+        Some(kept) if kept.held && is_part && args.as_of.is_none() => note(
             "the copy is held, and this is its latest state. For the one before the change, \
              restore everything with --before-change",
         ),
@@ -302,7 +303,7 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
         }
         Some(kept) if kept.lacking > 0 => note(&escaped(&format!(
             "the copy is incomplete, and may have been then. {}",
-            kept.problem.unwrap_or_default()
+            kept.problem.as_deref().unwrap_or_default()
         ))),
         Some(kept) if kept.problem.is_some() && !kept.earlier_ring => {
             note("the copy may lack recent changes; `roundel site list` says why")
@@ -316,7 +317,7 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
 }
 
 /// Polls until the restore is done. An interrupted link only delays it.
-async fn wait(board: &mut Client, args: &Args, share: &str) -> Result<CopyState, Failure> {
+async fn wait(board: &mut Client, args: &Args, share: &str) -> Result<CopyRow, Failure> {
     let mut watch = Watch::default();
     let mut replied_at = Instant::now();
     loop {
@@ -342,17 +343,21 @@ async fn wait(board: &mut Client, args: &Args, share: &str) -> Result<CopyState,
 }
 
 fn find<'a>(
-    sites: &'a [Site],
+    sites: &'a [SiteRow],
     name: &str,
     share: &str,
-) -> Result<(&'a Site, &'a CopyState), Failure> {
-    let is_ours = |copy: &&CopyState| copy.restore && copy.share == share;
+) -> Result<(&'a SiteRow, &'a CopyRow), Failure> {
+    let is_ours = |copy: &&CopyRow| copy.restore && copy.share == share;
     let site = sites.iter().find(|site| site.name == name);
     let found = site.and_then(|site| {
-        let whole = site.ring_restore.as_ref();
-        let copy = match whole.filter(|it| share == if it.only_keys { KEYS } else { EVERYTHING }) {
-            Some(whole) => Some(whole).filter(|it| !it.stopped),
-            None => site.copies.iter().find(is_ours),
+        let whole = details(site).ring.ring_restore.as_ref();
+        let is_wanted = |it: &&CopyRow| match findings(it).only_keys {
+            true => share == KEYS,
+            false => share == EVERYTHING,
+        };
+        let copy = match whole.filter(is_wanted) {
+            Some(whole) => Some(whole).filter(|it| !findings(it).stopped),
+            None => details(site).copies.iter().find(is_ours),
         };
         Some((site, copy?))
     });
@@ -379,7 +384,7 @@ struct Watch {
 
 impl Watch {
     /// Fails if the restore makes no progress although there is a link.
-    fn check(&mut self, site: &Site, copy: &CopyState) -> Result<(), Failure> {
+    fn check(&mut self, site: &SiteRow, copy: &CopyRow) -> Result<(), Failure> {
         if std::mem::replace(&mut self.bytes, copy.bytes) != copy.bytes || !site.linked {
             self.stalled_at = None;
         }
@@ -391,29 +396,27 @@ impl Watch {
             return Ok(());
         }
         let what = format!("the restore cannot finish: {problem}");
+        let only_keys = findings(copy).only_keys;
+        let share = if only_keys { KEYS } else { &copy.share };
         let next = format!(
             "the ring keeps trying, and `roundel site` shows it; to cancel it, run `{}`",
-            site.command(
-                "restore",
-                if copy.only_keys { KEYS } else { &copy.share },
-                "--stop"
-            )
+            state::command(site, "restore", share, "--stop")
         );
         Err(Failure::new(Kind::Failed, escaped(&what), escaped(&next)))
     }
 
-    fn show(&mut self, site: &Site, copy: &CopyState) {
-        let problem = site.problem.as_ref().or(copy.problem.as_ref());
+    fn show(&mut self, site: &SiteRow, copy: &CopyRow) {
+        let problem = details(site).problem.as_ref().or(copy.problem.as_ref());
         if let Some(problem) = problem.filter(|_| !self.is_noted) {
             clear_line();
             note(&escaped(problem));
         }
         self.is_noted = problem.is_some();
-        let progress = copy.progress().unwrap_or_else(|| copy.contents());
+        let progress = state::progress(copy).unwrap_or_else(|| contents(copy));
         // The cause is too long for a line that is redrawn.
         if copy.limited_by.is_some() && self.limited_by != copy.limited_by {
             clear_line();
-            note(&escaped(&copy.pace().unwrap_or_default()));
+            note(&escaped(&state::pace(copy).unwrap_or_default()));
             self.limited_by = copy.limited_by.clone();
         }
         let left = copy

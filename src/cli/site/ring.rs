@@ -1,28 +1,29 @@
 //! The notes that follow the sharing and the restore of a whole ring.
 
 use super::sites;
-use super::state::{CopyState, Site};
+use super::state::{describe_encryption, details, lacks_encryption};
 use crate::client::rpc::Client;
 use crate::output::out::{escaped, note};
+use roundel_site::result::{Restored, SiteRow};
 
-/// Returns a site's state. A note is left out if that fails.
-pub(super) async fn find(board: &mut Client, name: &str) -> Option<Site> {
-    let all = sites(board).await.ok()?.sites;
-    all.into_iter().find(|site| site.name == name)
+/// Returns a site's state. It is empty if that fails, so that a note is left out.
+pub(super) async fn find(board: &mut Client, name: &str) -> SiteRow {
+    let mut all = sites(board).await.unwrap_or_default().sites.into_iter();
+    all.find(|site| site.name == name).unwrap_or_default()
 }
 
 /// Says whether the copy is encrypted, and where its key is.
-pub(super) fn note_encryption(site: &Site) {
+pub(super) fn note_encryption(site: &SiteRow) {
     let name = &site.name;
-    let text = match &site.encryption {
-        _ if site.lacks_encryption() => format!(
+    let text = match &details(site).ring.encryption {
+        _ if lacks_encryption(site) => format!(
             "this board's release does not encrypt the copy, so {name} can read it until both \
              rings are updated"
         ),
-        Some(state) if state.has_sheet || state.is_locked => state.describe(name),
+        Some(state) if state.has_sheet || state.is_locked => describe_encryption(state, name),
         Some(state) => format!(
             "{}. Print its key with `roundel site sheet {name}`",
-            state.describe(name)
+            describe_encryption(state, name)
         ),
         None => return,
     };
@@ -30,7 +31,7 @@ pub(super) fn note_encryption(site: &Site) {
 }
 
 /// Says where the files are, and what is left to do.
-pub(super) async fn note_restored(board: &mut Client, name: &str, restore: &CopyState) {
+pub(super) async fn note_restored(board: &mut Client, name: &str, restore: &Restored) {
     if !restore.beside.is_empty() {
         let buckets = restore.beside.join(", ");
         note(&escaped(&format!(
@@ -46,7 +47,7 @@ pub(super) async fn note_restored(board: &mut Client, name: &str, restore: &Copy
     if restore.only_keys {
         return;
     }
-    if find(board, name).await.is_some_and(|site| site.shares_ring) {
+    if details(&find(board, name).await).ring.shares_ring {
         note("the off-site copy goes on by itself");
     }
     note(

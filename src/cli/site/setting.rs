@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use super::state::details;
 use super::{EVERYTHING, call, report, ring, sites, size};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
@@ -110,12 +111,9 @@ pub(super) async fn share(
     // The method replaces the list, which must not share again what was left out before.
     let mut left_out = None;
     if !args.except.is_empty() {
-        let known = sites(board)
-            .await?
-            .sites
-            .into_iter()
-            .filter(|it| it.name == *site);
-        let known = known.flat_map(|it| it.left_out);
+        let all = sites(board).await?.sites;
+        let known = all.iter().filter(|it| it.name == *site);
+        let known = known.flat_map(|it| details(it).ring.left_out.clone());
         left_out = Some(BTreeSet::from_iter(known.chain(args.except.clone())));
     }
     let params = json!({"name": site, member: share, "leave_out": left_out});
@@ -124,11 +122,12 @@ pub(super) async fn share(
     if args.stop || args.client.json {
         return Ok(());
     }
-    let state = ring::find(board, site).await.unwrap_or_default();
+    let state = ring::find(board, site).await;
     if share == EVERYTHING {
         ring::note_encryption(&state);
     }
-    if !(state.shares_ring && state.remote_ring_copy.is_some()) {
+    let ring = &details(&state).ring;
+    if !(ring.shares_ring && ring.remote_ring_copy.is_some()) {
         let share = args
             .share
             .as_ref()

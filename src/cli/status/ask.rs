@@ -12,11 +12,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::failure::Failure;
 use crate::output::out::{Out, sanitize};
 use roundel_runtime::client::Connection;
+use roundel_service::health::{AlertView, HealthView};
+use roundel_service::method::state::{ClusterState, Member, NodeState};
+use roundel_service::method::stats::NodeStats;
 
 pub(crate) const NAME: &str = "ask";
 /// Bytes that are read of the address file. Root does not trust the board that has written it.
@@ -78,13 +82,6 @@ fn read_address(file: &Path) -> Option<SocketAddr> {
 
 /// Returns the lines of the answer. `get` fetches a JSON document from the board.
 fn answer(question: Option<&Question>, get: &dyn Fn(&str) -> Option<Value>) -> Option<Vec<String>> {
-    let call = |method: &str| {
-        Some(
-            get(&format!("/rpc?jsonrpc&method={method}"))?
-                .get_mut("result")?
-                .take(),
-        )
-    };
     let line = match question {
         None => state(&get("/healthz")?)?.to_owned(),
         Some(Question::Led) => {
@@ -94,35 +91,35 @@ fn answer(question: Option<&Question>, get: &dyn Fn(&str) -> Option<Value>) -> O
                 _ => "fault".to_owned(),
             }
         }
-        Some(Question::Name) => call("get_node_state")?["name"].as_str()?.to_owned(),
-        Some(Question::Members) => call("get_node_state")?["members"].as_u64()?.to_string(),
-        Some(Question::Problems) => {
-            let problems = call("get_node_stats").map(|mut it| it["problems"].take());
-            match problems.and_then(|it| serde_json::from_value(it).ok()) {
-                Some(problems) => return Some(problems),
-                None => "roundel does not show its problems".to_owned(),
-            }
-        }
+        Some(Question::Name) => call::<NodeState>(get, "get_node_state")?.node.name?,
+        Some(Question::Members) => call::<NodeState>(get, "get_node_state")?
+            .members
+            .to_string(),
+        Some(Question::Problems) => match call::<NodeStats>(get, "get_node_stats") {
+            Some(stats) => return Some(stats.problems),
+            None => "roundel does not show its problems".to_owned(),
+        },
         Some(Question::Offline { id }) => {
-            let is_offline = |node: &Value| {
-                node["hash"].as_str().is_some_and(|it| it.starts_with(id)) && node["alive"] != true
-            };
-            let state = call("get_cluster_state")?;
-            let has_offline = state["cluster"]["nodes"].as_array()?.iter().any(is_offline);
-            (!has_offline).then(|| "no".to_owned())?
+            let is_offline = |it: &Member| it.node.hash.starts_with(id) && !it.alive;
+            let state: ClusterState = call(get, "get_cluster_state")?;
+            (!state.cluster.nodes.iter().any(is_offline)).then(|| "no".to_owned())?
         }
         Some(Question::Outdated) => {
-            let is_about_member = |alert: &Value| {
-                alert["code"] == "release_too_old" && alert["details"]["has_member"] == true
+            let is_about_member = |alert: &AlertView| {
+                let details = alert.details.as_ref();
+                alert.code == "release_too_old"
+                    && details.is_some_and(|it| it["has_member"] == true)
             };
-            let has_member = call("get_health")?["alerts"]
-                .as_array()?
-                .iter()
-                .any(is_about_member);
+            let health: HealthView = call(get, "get_health")?;
+            let has_member = health.alerts.iter().any(is_about_member);
             has_member.then(|| "yes".to_owned())?
         }
     };
     Some(vec![line])
+}
+
+fn call<T: DeserializeOwned>(get: &dyn Fn(&str) -> Option<Value>, method: &str) -> Option<T> {
+    T::deserialize(&get(&format!("/rpc?jsonrpc&method={method}"))?["result"]).ok()
 }
 
 /// Returns the state that an answer of `/healthz` shows.

@@ -11,15 +11,24 @@ use serde_json::value::RawValue;
 use unicode_width::UnicodeWidthStr;
 
 use self::replica::replicated;
-use super::check::DataState;
+use super::check;
 use super::client::args::ClientArgs;
-use super::client::shape::{ClusterState, NodeState, NodeStats, short};
+use super::client::roster::{self, label, short};
+use super::client::rpc::{Client, Parsed, RpcError};
 use super::client::target;
 use super::failure::Failure;
-use super::file::state::{self, FileState, Severity};
-use super::key::ring::JoinCodeState;
+use super::file::state::{self, Severity};
+use super::key::ring::describe_code;
 use super::output::out::{Out, Paint, escaped, format_ms};
 use roundel_base::text::counted;
+use roundel_service::backup::list::Row;
+use roundel_service::backup::method::BackupList;
+use roundel_service::file::bucket::FileSpace;
+use roundel_service::health::{AlertView, HealthView};
+use roundel_service::method::key::KeyState;
+use roundel_service::method::machine::MachineState;
+use roundel_service::method::state::{Cluster, ClusterState, Node, NodeState};
+use roundel_service::method::stats::NodeStats;
 
 /// Arguments of `roundel status`.
 #[derive(Debug, clap::Args)]
@@ -36,18 +45,18 @@ pub struct Args {
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     // First, so that the statistics include the results of the probes.
-    let data = DataState::fetch(&mut client).await.ok();
+    let data = client.fetch("get_data_state").await.ok();
     let mut results: Vec<Box<RawValue>> = Vec::new();
     for method in ["get_node_state", "get_cluster_state", "get_node_stats"] {
         results.push(client.call(method, &serde_json::json!({})).await?);
     }
     let raw_files = state::fetch(&mut client).await;
-    let files = FileState::parse(raw_files.as_deref());
+    let files = state::parse(raw_files.as_deref());
     let backups = fetch_backups(&mut client, &files).await;
     if args.client.json {
         let (node, cluster, stats) = (&results[0], &results[1], &results[2]);
         let mut files = state::json_member(raw_files.as_deref());
-        files.extend(backups.map(|it| format!(",\"backups\":{it}")));
+        files.extend(backups.map(|it| format!(",\"backups\":{}", it.json["backups"])));
         let all = format!(
             "{{\"node\":{},\"cluster_state\":{},\"stats\":{}{files}}}",
             node.get(),
@@ -56,39 +65,28 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         );
         return Ok(writeln!(out, "{all}")?);
     }
-    let malformed = |_| super::client::rpc::RpcError::Foreign {
+    let malformed = |_| RpcError::Foreign {
         address: client.address(),
         status: 200,
         excerpt: "a status in an unexpected format".to_owned(),
     };
     let node: NodeState = serde_json::from_str(results[0].get()).map_err(malformed)?;
-    let cluster: ClusterState = serde_json::from_str(results[1].get()).map_err(malformed)?;
+    let ClusterState { cluster } = serde_json::from_str(results[1].get()).map_err(malformed)?;
     let stats: NodeStats = serde_json::from_str(results[2].get()).map_err(malformed)?;
-    let mut evidence: Evidence = serde_json::from_str(results[2].get()).map_err(malformed)?;
-    let health = client.call_as("get_health", &serde_json::json!({})).await;
-    let health: serde_json::Value = health.unwrap_or_default();
-    evidence.has_alerts = health["alerts"].is_array();
-    evidence.alerts = Vec::deserialize(&health["alerts"]).unwrap_or_default();
-    let mut alerts = health["alerts"].as_array().into_iter().flatten();
-    evidence.has_other_ring = alerts.clone().any(|alert| alert["kind"] == "other_ring");
-    let waiting = alerts.find(|alert| alert["kind"] == "board_waiting");
-    evidence.is_board_waiting = waiting.is_some();
-    // The alert has a subject if this board waits. The node state may not say so yet.
-    evidence.is_waiting = waiting.is_some_and(|alert| alert["subject"].is_string())
-        || crate::client::shape::is_waiting_to_join(&results[0]);
-    evidence.is_excluded = crate::client::shape::is_excluded(&results[0]);
-    evidence.kept = data.iter().flat_map(DataState::kept).collect();
-    evidence.backups = Vec::deserialize(backups.unwrap_or_default()).unwrap_or_default();
-    evidence.verified = data.as_ref().map(DataState::verified);
+    let evidence = Evidence {
+        verified: data.as_ref().map(check::verified),
+        kept: data.iter().flat_map(check::kept).collect(),
+        backups: backups.map(|it| it.typed.backups).unwrap_or_default(),
+        health: client.fetch("get_health").await.ok(),
+    };
     let mut lines = status_lines(&node, &cluster, &stats, &files, &evidence, out.paint);
     if let Some(image) = lines.iter().position(|line| line.starts_with("Image ")) {
         lines.splice(image + 1..image + 1, age_line(&mut client, out.paint).await);
     }
-    if evidence.is_excluded {
-        lines.splice(
-            1..,
-            problem_lines(&stats.problems, &evidence.alerts, out.paint),
-        );
+    // What a board knows of a ring that refuses it is out of date.
+    if roster::is_excluded(&node) {
+        let problems = problem_lines(&stats.problems, evidence.alerts(), out.paint);
+        lines.splice(1.., problems);
     }
     for line in lines {
         let width = if out.is_terminal {
@@ -98,44 +96,31 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         };
         writeln!(out, "{}", wrapped(&line, width))?;
     }
-    if let Some(code) = join_code(&mut client).await {
-        writeln!(out, "{:<15} {}", "Join code", code.describe())?;
+    // Only an administrator may read the state of the join code.
+    let keys: KeyState = client.fetch("get_key_state").await.unwrap_or_default();
+    if let Some(code) = &keys.code {
+        writeln!(out, "{:<15} {}", "Join code", describe_code(code))?;
     }
     Ok(())
 }
 
-/// Returns the state of the join code, which only an administrator may read.
-async fn join_code(client: &mut super::client::rpc::Client) -> Option<JoinCodeState> {
-    let keys = client.call("get_key_state", &serde_json::json!({})).await;
-    serde_json::from_str::<KeyState>(keys.ok()?.get())
-        .ok()?
-        .code
-}
-
 /// Returns the backups, if there are any. Only an administrator may list them.
-async fn fetch_backups(
-    client: &mut super::client::rpc::Client,
-    files: &FileState,
-) -> Option<serde_json::Value> {
-    files.has_files().then_some(())?;
-    let result = client.call_as("get_backups", &serde_json::json!({})).await;
-    let mut result: serde_json::Value = result.ok()?;
-    Some(result.get_mut("backups")?.take()).filter(|it| it.get(0).is_some())
+async fn fetch_backups(client: &mut Client, files: &FileSpace) -> Option<Parsed<BackupList>> {
+    state::has_files(files).then_some(())?;
+    let list: Parsed<BackupList> = client.fetch("get_backups").await.ok()?;
+    (!list.typed.backups.is_empty()).then_some(list)
 }
 
 /// Describes the age of the SD card's software.
-async fn age_line(client: &mut super::client::rpc::Client, paint: Paint) -> Option<String> {
-    let machine: serde_json::Value = client
-        .call_as("get_machine", &serde_json::json!({}))
-        .await
-        .ok()?;
-    let age = escaped(machine["software"]["age"].as_str()?);
-    let is_old = machine["software"]["is_old"] == true;
-    Some(format!(
-        "{:<15} {}",
-        "Age",
-        if is_old { paint.warn(&age) } else { age }
-    ))
+async fn age_line(client: &mut Client, paint: Paint) -> Option<String> {
+    let MachineState { software, .. } = client.fetch("get_machine").await.ok()?;
+    let age = escaped(&software.age);
+    let age = if software.is_old {
+        paint.warn(&age)
+    } else {
+        age
+    };
+    Some(format!("{:<15} {age}", "Age"))
 }
 
 /// Breaks a line between words, and continues it below its value.
@@ -160,58 +145,31 @@ fn wrapped(line: &str, width: usize) -> String {
     text
 }
 
-/// The part of the result of `get_key_state` that `status` shows.
-#[derive(Deserialize)]
-struct KeyState {
-    code: Option<JoinCodeState>,
-}
-
-/// A problem in the result of `get_health`.
-#[derive(Deserialize)]
-struct Alert {
-    headline: String,
-    advice: String,
-    /// The rest of the text.
-    explanation: String,
-}
-
 /// What `status` learns besides the board's state.
-#[derive(Default, Deserialize)]
+#[derive(Default)]
 struct Evidence {
-    replicated: Option<String>,
-    #[serde(skip)]
     verified: Option<String>,
-    #[serde(skip)]
     kept: Vec<String>,
-    #[serde(skip)]
-    backups: Vec<backup::Backup>,
-    #[serde(skip)]
-    alerts: Vec<Alert>,
-    /// The board lists the problems of files itself, so their figures are shown without a verdict.
-    #[serde(skip)]
-    has_alerts: bool,
-    /// This board or another waits to be accepted.
-    #[serde(skip)]
-    is_board_waiting: bool,
-    /// Another ring of this name is on the LAN.
-    #[serde(skip)]
-    has_other_ring: bool,
-    /// This board waits. To confirm it would make it a separate ring.
-    #[serde(skip)]
-    is_waiting: bool,
-    /// The ring refuses this board, so what it knows of the ring is out of date.
-    #[serde(skip)]
-    is_excluded: bool,
+    backups: Vec<Row>,
+    health: Option<HealthView>,
 }
 
-fn file_lines(files: &FileState, evidence: &Evidence, paint: Paint) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut about_files = files.describe();
-    for (severity, _) in about_files.iter_mut().filter(|_| evidence.has_alerts) {
-        *severity = Severity::Normal;
+impl Evidence {
+    fn alerts(&self) -> &[AlertView] {
+        self.health.as_ref().map_or(&[], |it| &it.alerts)
     }
-    for (index, (severity, text)) in about_files.into_iter().enumerate() {
+
+    fn alert(&self, kind: &str) -> Option<&AlertView> {
+        self.alerts().iter().find(|alert| alert.kind == kind)
+    }
+}
+
+fn file_lines(files: &FileSpace, evidence: &Evidence, paint: Paint) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (index, (severity, text)) in state::describe(files).into_iter().enumerate() {
         let text = match severity {
+            // The alerts have the problems of files, so their figures are shown without a verdict.
+            _ if evidence.health.is_some() => text,
             Severity::Normal => text,
             Severity::Warning => paint.warn(&text),
             Severity::Problem => paint.bad(&text),
@@ -225,20 +183,20 @@ fn file_lines(files: &FileState, evidence: &Evidence, paint: Paint) -> Vec<Strin
 }
 
 fn status_lines(
-    node: &NodeState,
-    state: &ClusterState,
+    state: &NodeState,
+    cluster: &Cluster,
     stats: &NodeStats,
-    files: &FileState,
+    files: &FileSpace,
     evidence: &Evidence,
     paint: Paint,
 ) -> Vec<String> {
-    let name = node.name.clone().unwrap_or_else(|| short(&node.hash));
-    let at = super::client::shape::address(node.addr.as_deref(), node.port);
+    let node = &state.node;
+    let at = roster::address(node);
     let mut lines = vec![format!(
         "{} ({}) is {}, up {}{}",
-        paint.strong(&escaped(&name)),
+        paint.strong(&escaped(&label(node))),
         short(&node.hash),
-        describe_state(if evidence.is_excluded {
+        describe_state(if roster::is_excluded(state) {
             "outside its ring"
         } else {
             &node.state
@@ -249,12 +207,12 @@ fn status_lines(
     lines.push(format!(
         "{:<15} {}",
         "Ring",
-        ring(node, state, evidence, paint)
+        ring(node, cluster, evidence, paint)
     ));
     // A board outside a ring has only the figures from before it left.
     let is_member = node.state != "stop";
     let replicas = match is_member {
-        true => replicated(state, stats, files, evidence, paint),
+        true => replicated(cluster, stats, files, paint),
         false => paint.warn("not known: this board is in no ring"),
     };
     lines.push(format!("{:<15} {replicas}", "Replicated"));
@@ -267,55 +225,49 @@ fn status_lines(
             since_1970.as_millis() as u64,
             paint,
         ));
-        lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
+        lines.extend(strong(cluster, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
     }
     lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
-    lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));
-    if evidence.is_waiting {
-        let text = match state.cluster.access.as_deref() {
-            Some("closed") => "closed: only published keys can be read while this board waits",
+    lines.extend(image(state, paint).map(|(name, text)| format!("{name:<15} {text}")));
+    // The alert has a subject if this board waits. The node state may not say so yet.
+    let waiting = evidence.alert("board_waiting");
+    if state.waiting_to_join || waiting.is_some_and(|alert| alert.subject.is_string()) {
+        let text = match cluster.access.as_str() {
+            "closed" => "closed: only published keys can be read while this board waits",
             _ => "provisional: anyone on this LAN can read and write keys while this board waits",
         };
         lines.push(format!("{:<15} {}", "Access", paint.warn(text)));
     } else {
-        lines.extend(
-            access(state, &node.version, paint).map(|text| format!("{:<15} {text}", "Access")),
-        );
-        lines.extend(pairing(node, paint).map(|text| format!("{:<15} {text}", "Pairing")));
+        let release = node.version.as_deref().unwrap_or_default();
+        lines
+            .extend(access(cluster, release, paint).map(|text| format!("{:<15} {text}", "Access")));
+        lines.extend(pairing(state, paint).map(|text| format!("{:<15} {text}", "Pairing")));
     }
-    lines.extend(store(node, stats, paint).map(|text| format!("{:<15} {text}", "Store")));
+    lines.extend(store(state, stats, paint).map(|text| format!("{:<15} {text}", "Store")));
     let verified = evidence.verified.iter().map(|it| ("Verified", it));
     let data = verified.chain(evidence.kept.iter().map(|it| ("Kept", it)));
     lines.extend(data.map(|(name, text)| format!("{name:<15} {text}")));
-    if node.clock_set == Some(false) {
+    if !state.clock_set {
         let text = "not set since power-on, so tokens with an expiry date are rejected";
         lines.push(format!("{:<15} {}", "Clock", paint.warn(text)));
     }
-    lines.extend(problem_lines(&stats.problems, &evidence.alerts, paint));
+    lines.extend(problem_lines(&stats.problems, evidence.alerts(), paint));
     lines
 }
 
 /// Returns the lines in which `status` shows the problems of a result of `get_health`.
 pub fn lines_of_health(health: &serde_json::Value) -> Vec<String> {
-    let alerts = Vec::deserialize(&health["alerts"]).unwrap_or_default();
-    problem_lines(&[], &alerts, Paint::default())
+    let health = HealthView::deserialize(health).unwrap_or_default();
+    problem_lines(&[], &health.alerts, Paint::default())
 }
 
 /// Gives each problem a line with its headline and advice, and one with any further details.
-fn problem_lines(texts: &[String], alerts: &[Alert], paint: Paint) -> Vec<String> {
+fn problem_lines(texts: &[String], alerts: &[AlertView], paint: Paint) -> Vec<String> {
     let mut values = Vec::new();
-    for Alert {
-        headline,
-        advice,
-        explanation: rest,
-    } in alerts
-    {
-        let headline = format!("{headline}.");
-        values.push(format!(
-            "{} {}",
-            paint.bad(&escaped(&headline)),
-            escaped(advice)
-        ));
+    for alert in alerts {
+        let headline = paint.bad(&escaped(&format!("{}.", alert.headline)));
+        values.push(format!("{headline} {}", escaped(&alert.advice)));
+        let rest = &alert.explanation;
         values.extend((!rest.is_empty()).then(|| format!("Details: {}", escaped(rest))));
     }
     if alerts.is_empty() {
@@ -334,10 +286,8 @@ fn problem_lines(texts: &[String], alerts: &[Alert], paint: Paint) -> Vec<String
 
 /// Describes the store's state and location. `None` if it is open, and its location unknown.
 fn store(node: &NodeState, stats: &NodeStats, paint: Paint) -> Option<String> {
-    let location = node
-        .medium
-        .as_ref()
-        .map(|medium| escaped(&medium.describe()));
+    let location = node.medium.as_ref().map(roster::describe_mount);
+    let location = location.as_deref().map(escaped);
     if stats.store == "open" {
         return location;
     }
@@ -346,9 +296,9 @@ fn store(node: &NodeState, stats: &NodeStats, paint: Paint) -> Option<String> {
 }
 
 /// Describes the voters, if strong keys are in use.
-fn strong(state: &ClusterState, paint: Paint) -> Option<String> {
-    let strong = state.cluster.strong.as_ref()?;
-    let text = escaped(&strong.describe(&state.cluster.nodes));
+fn strong(cluster: &Cluster, paint: Paint) -> Option<String> {
+    let strong = cluster.strong.as_ref()?;
+    let text = escaped(&roster::describe_voters(strong, cluster));
     Some(match strong.deciding {
         true => text,
         false => paint.bad(&text),
@@ -395,9 +345,10 @@ const CLOSED: &str = "closed: unauthenticated clients can read only what is publ
     asks to join another, the ring confirms itself once all its boards are online and updated";
 
 /// Describes the access of unauthenticated clients, and what the owner can do about it.
-fn access(state: &ClusterState, release: &str, paint: Paint) -> Option<String> {
-    Some(match state.cluster.access.as_deref()? {
-        _ if state.cluster.private => paint.good(crate::key::private::PRIVATE),
+fn access(cluster: &Cluster, release: &str, paint: Paint) -> Option<String> {
+    Some(match cluster.access.as_str() {
+        "" => return None,
+        _ if cluster.private => paint.good(crate::key::private::PRIVATE),
         level @ ("keyed" | "provisional") if release.starts_with(LAST_RELEASE) => {
             let verbs = if level == "keyed" {
                 "read"
@@ -419,7 +370,7 @@ fn access(state: &ClusterState, release: &str, paint: Paint) -> Option<String> {
 
 /// Describes the fingerprint that all paired boards show.
 fn pairing(node: &NodeState, paint: Paint) -> Option<String> {
-    let boards = counted(node.members?, "board");
+    let boards = counted(node.members, "board");
     match (&node.fingerprint, &node.fingerprint_note) {
         (Some(digits), _) => Some(format!(
             "fingerprint {}, {boards}; every board should show the same",
@@ -441,11 +392,11 @@ fn describe_state(state: &str) -> String {
     text.to_owned()
 }
 
-fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Paint) -> String {
+fn ring(node: &Node, cluster: &Cluster, evidence: &Evidence, paint: Paint) -> String {
     // A board that was out of its ring while the cluster key was replaced finds no neighbours, so
     // add a hint about the key.
-    let key = match state.cluster.access.as_deref() {
-        Some("keyed") => "; if the cluster key has changed, see `roundel key show`",
+    let key = match cluster.access.as_str() {
+        "keyed" => "; if the cluster key has changed, see `roundel key show`",
         _ => "",
     };
     if node.state == "stop" {
@@ -454,14 +405,15 @@ fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Pain
             escaped(&node.cluster)
         ));
     }
-    let nodes = &state.cluster.nodes;
+    let nodes = &cluster.nodes;
     let offline: Vec<String> = nodes
         .iter()
-        .filter(|node| !node.alive)
-        .map(|node| {
-            let since = format!("{} for {}", escaped(&node.label()), format_ms(node.for_ms));
-            match &node.giving_up {
-                Some(it) => format!("{since} ({})", it.describe()),
+        .filter(|member| !member.alive)
+        .map(|member| {
+            let name = escaped(&label(&member.node));
+            let since = format!("{name} for {}", format_ms(member.for_ms));
+            match &member.giving_up {
+                Some(it) => format!("{since} ({})", roster::describe_removal(it)),
                 None => since,
             }
         })
@@ -474,7 +426,7 @@ fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Pain
         return paint.warn(&text);
     }
     let boards = if nodes.len() == 1 { "board" } else { "boards" };
-    let near = match state.cluster.caveat() {
+    let near = match roster::caveat(cluster) {
         Some(_) => " (ring mode partial: only this board and its neighbours are counted)",
         None => "",
     };
@@ -483,8 +435,8 @@ fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Pain
         nodes.len(),
         escaped(&node.cluster)
     );
-    match (offline.is_empty(), state.cluster.settled) {
-        (true, _) if evidence.is_board_waiting => {
+    match (offline.is_empty(), cluster.settled) {
+        (true, _) if evidence.alert("board_waiting").is_some() => {
             format!("{all}; {}", paint.warn("a board is waiting to be accepted"))
         }
         (false, _) => format!(
@@ -492,7 +444,7 @@ fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Pain
             paint.warn(&format!("offline: {}", offline.join(", ")))
         ),
         (true, false) => format!("{all}, all present; boards are joining or leaving"),
-        (true, true) if evidence.has_other_ring => {
+        (true, true) if evidence.alert("other_ring").is_some() => {
             format!("{all}; {}", paint.warn("another ring has the same name"))
         }
         (true, true) if nodes.len() == 1 => {

@@ -1,16 +1,18 @@
 //! The line `Replicated` of `roundel status`.
 
-use super::Evidence;
-use crate::client::shape::{ClusterState, NodeStats};
-use crate::file::state::FileState;
+use crate::client::roster::is_diskless;
+use crate::file::state::{has_accepted_two, lacks_replicas};
 use crate::output::out::{Paint, escaped};
 use roundel_base::text::counted;
+use roundel_service::file::bucket::FileSpace;
+use roundel_service::method::state::Cluster;
+use roundel_service::method::stats::NodeStats;
 
 /// Describes the replicas for a board that has no storage itself.
-fn replicated_elsewhere(storage_members: usize, copies: usize, evidence: &Evidence) -> String {
-    match (storage_members, evidence.replicated.as_deref()) {
+fn replicated_elsewhere(storage_members: usize, copies: usize, stats: &NodeStats) -> String {
+    match (storage_members, stats.replicated.as_str()) {
         (0, _) => "no: nothing can be stored, because no board in the ring has storage".to_owned(),
-        (_, Some("no")) => "no: this board has no storage, and another board is offline".to_owned(),
+        (_, "no") => "no: this board has no storage, and another board is offline".to_owned(),
         _ => format!(
             "not here: this board has no storage; each key is on {}",
             counted(copies, "other board")
@@ -19,22 +21,17 @@ fn replicated_elsewhere(storage_members: usize, copies: usize, evidence: &Eviden
 }
 
 pub(super) fn replicated(
-    state: &ClusterState,
+    cluster: &Cluster,
     stats: &NodeStats,
-    files: &FileState,
-    evidence: &Evidence,
+    files: &FileSpace,
     paint: Paint,
 ) -> String {
-    let storage_members = state.cluster.nodes.iter().filter(|n| !n.is_diskless());
+    let storage_members = cluster.nodes.iter().filter(|it| !is_diskless(it));
     let storage_members = storage_members.count();
-    let copies = state
-        .cluster
-        .copies
-        .unwrap_or(1)
-        .min(storage_members)
-        .max(1);
+    let copies = usize::from(cluster.copies.unwrap_or(1));
+    let copies = copies.min(storage_members).max(1);
     if stats.store == "diskless" {
-        return paint.warn(&replicated_elsewhere(storage_members, copies, evidence));
+        return paint.warn(&replicated_elsewhere(storage_members, copies, stats));
     }
     let pending = match stats.handover_pending {
         0 => String::new(),
@@ -56,22 +53,19 @@ pub(super) fn replicated(
         );
         return paint.warn(&text);
     }
-    if files.lacks_replicas() && copies > 1 {
+    if lacks_replicas(files) && copies > 1 {
         return paint.warn(&format!("no: replicas are missing for some files{pending}"));
     }
-    if let Some(word) = evidence
-        .replicated
-        .as_ref()
-        .filter(|it| *it != "yes" && storage_members != 1)
-    {
+    let word = stats.replicated.as_str();
+    if !matches!(word, "" | "yes") && storage_members != 1 {
         let reason = Some(stats.unplug_reason.as_str()).filter(|it| !it.is_empty());
-        let reason = reason.unwrap_or(match word.as_str() {
+        let reason = reason.unwrap_or(match word {
             "no" => "a board has no working disk",
             _ => "a disk has no room for files",
         });
         return paint.warn(&escaped(&format!("{word}: {reason}")));
     }
-    let files = match files.has_accepted_two() {
+    let files = match has_accepted_two(files) {
         true => "; files on at least 2",
         false => "",
     };

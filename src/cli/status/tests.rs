@@ -34,9 +34,9 @@ fn render_in_state(
     let node: NodeState = read(node);
     status_lines(
         &node,
-        &cluster,
+        &cluster.cluster,
         &stats,
-        &FileState::default(),
+        &FileSpace::default(),
         &Evidence::default(),
         Paint::PLAIN,
     )
@@ -60,32 +60,23 @@ fn board_that_has_left_makes_no_claim_about_replicas() {
 
 #[test]
 fn access_level_is_described() {
-    let of_release = |access: Option<&str>, release| {
-        let mut cluster = json!({"cluster": {"name": "home", "nodes": []}});
-        cluster["cluster"]["access"] = json!(access);
-        super::access(
-            &serde_json::from_value(cluster).unwrap(),
-            release,
-            Paint::PLAIN,
-        )
+    let of_release = |access: &str, release| {
+        let cluster = serde_json::from_value(json!({"access": access})).unwrap();
+        super::access(&cluster, release, Paint::PLAIN)
     };
     for (access, verbs) in [("keyed", "read"), ("provisional", "read and write")] {
-        let text = of_release(Some(access), "0.2.0+583784b").unwrap();
+        let text = of_release(access, "0.2.0+583784b").unwrap();
         assert!(text.contains(&format!("LAN {verbs} all keys")), "{text}");
     }
     let of = |access| of_release(access, "0.3.0");
+    assert!(of("keyed").unwrap().contains("only what is published"));
     assert!(
-        of(Some("keyed"))
-            .unwrap()
-            .contains("only what is published")
-    );
-    assert!(
-        of(Some("provisional"))
+        of("provisional")
             .unwrap()
             .contains("can read and write keys")
     );
-    assert!(of(Some("open")).unwrap().contains("can join"));
-    assert_eq!(of(None), None, "an older board says nothing");
+    assert!(of("open").unwrap().contains("can join"));
+    assert_eq!(of(""), None, "an older board says nothing");
 }
 
 #[test]
@@ -93,8 +84,7 @@ fn lone_keyed_board_hints_at_a_replaced_key() {
     let present = node("a", true);
     let of = |state: &str, access: &str| {
         let node = json!({"cluster": "home", "hash": "ab", "state": state});
-        let cluster = json!({"cluster": {"name": "home", "settled": true, "access": access,
-            "nodes": [present]}});
+        let cluster = json!({"settled": true, "access": access, "nodes": [present]});
         let node = serde_json::from_value(node).unwrap();
         ring(
             &node,

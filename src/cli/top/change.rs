@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::poll::Poll;
 use super::view::{Span, Tone};
-use crate::client::shape::Node;
+use crate::client::roster::{address, describe_voters, label};
 use crate::output::out::escaped;
+use roundel_service::method::state::Member;
 
 /// Returns the changes worth showing, with boards first in the order of their ids.
 pub fn between(before: &Poll, after: &Poll) -> Vec<Span> {
@@ -27,7 +28,7 @@ pub fn voters(poll: &Poll) -> Option<Span> {
         true => Tone::Good,
         false => Tone::Bad,
     };
-    let text = escaped(&strong.describe(&poll.cluster.nodes));
+    let text = escaped(&describe_voters(strong, &poll.cluster));
     Some(Span::new(tone, format!("strong keys: {text}")))
 }
 
@@ -45,13 +46,14 @@ fn ring_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
 }
 
 fn roster_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
-    let mut old: BTreeMap<&str, &Node> = BTreeMap::new();
-    old.extend(before.cluster.nodes.iter().map(|n| (n.hash.as_str(), n)));
-    for node in &after.cluster.nodes {
-        let name = escaped(&node.label());
+    let mut old: BTreeMap<&str, &Member> = BTreeMap::new();
+    old.extend(before.cluster.nodes.iter().map(|it| (&*it.node.hash, it)));
+    for member in &after.cluster.nodes {
+        let node = &member.node;
+        let name = escaped(&label(node));
         match old.remove(node.hash.as_str()) {
             None => changes.push(Span::new(Tone::Good, format!("{name} joined"))),
-            Some(prev) => board_changes(&name, prev, node, changes),
+            Some(prev) => board_changes(&name, prev, member, changes),
         }
         let uptime = |poll: &Poll| poll.boards.get(&node.hash).map(|stats| stats.uptime_ms);
         if let (Some(prev), Some(now)) = (uptime(before), uptime(after))
@@ -60,13 +62,13 @@ fn roster_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
             changes.push(Span::new(Tone::Warn, format!("{name} restarted")));
         }
     }
-    for node in old.values() {
-        let text = format!("{} is no longer in the ring", escaped(&node.label()));
+    for it in old.values() {
+        let text = format!("{} is no longer in the ring", escaped(&label(&it.node)));
         changes.push(Span::new(Tone::Warn, text));
     }
 }
 
-fn board_changes(name: &str, prev: &Node, now: &Node, changes: &mut Vec<Span>) {
+fn board_changes(name: &str, prev: &Member, now: &Member, changes: &mut Vec<Span>) {
     let mut push = |tone, text: String| changes.push(Span::new(tone, text));
     match (prev.alive, now.alive) {
         (true, false) => push(Tone::Bad, format!("{name} is offline")),
@@ -87,6 +89,7 @@ fn board_changes(name: &str, prev: &Node, now: &Node, changes: &mut Vec<Span>) {
         };
         push(Tone::Plain, text);
     }
+    let (prev, now) = (&prev.node, &now.node);
     if prev.version != now.version
         && let Some(version) = &now.version
     {
@@ -95,8 +98,8 @@ fn board_changes(name: &str, prev: &Node, now: &Node, changes: &mut Vec<Span>) {
             format!("{name} runs version {}", escaped(version)),
         );
     }
-    if prev.address() != now.address()
-        && let Some(address) = now.address()
+    if address(prev) != address(now)
+        && let Some(address) = address(now)
     {
         push(Tone::Plain, format!("{name} is at {}", escaped(&address)));
     }

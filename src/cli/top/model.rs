@@ -10,12 +10,14 @@ use super::change;
 use super::poll::Poll;
 use super::rate::Rates;
 use super::view::{Column, Row, Span, Tone, View};
-use crate::client::shape::{Node, NodeStats};
-use crate::file::state::Severity;
+use crate::client::roster;
+use crate::file::state::{self, Severity};
 use crate::nodes::{describe_state, mark};
 use crate::output::out::{escaped, format_bytes, format_ms};
 use crate::ring::picture_contents;
 use roundel_base::text::counted;
+use roundel_service::method::state::Member;
+use roundel_service::method::stats::NodeStats;
 
 /// The maximum number of entries in the change log.
 const LOG_MAX: usize = 200;
@@ -227,29 +229,29 @@ impl Model {
             Column::Memory,
             Column::Version,
         ];
-        let mut nodes: Vec<&Node> = poll.cluster.nodes.iter().collect();
-        let items = |node: &Node| poll.boards.get(&node.hash).map(|stats| stats.items);
+        let mut nodes: Vec<&Member> = poll.cluster.nodes.iter().collect();
+        let items = |member: &Member| poll.boards.get(&member.node.hash).map(|stats| stats.items);
         match self.sort {
             Sort::Ring => {}
-            Sort::Name => nodes.sort_by_key(|node| node.label()),
+            Sort::Name => nodes.sort_by_key(|member| roster::label(&member.node)),
             Sort::State => {
-                nodes.sort_by_key(|node| (node.alive, !node.suspect, describe_state(node)))
+                nodes.sort_by_key(|member| (member.alive, !member.suspect, describe_state(member)))
             }
-            Sort::Keys => nodes.sort_by_key(|node| Reverse(items(node))),
-            Sort::Since => nodes.sort_by_key(|node| node.for_ms),
+            Sort::Keys => nodes.sort_by_key(|member| Reverse(items(member))),
+            Sort::Since => nodes.sort_by_key(|member| member.for_ms),
         }
         let cells: Vec<Vec<String>> = nodes
             .iter()
-            .map(|node| {
+            .map(|member| {
                 all.iter()
-                    .map(|column| self.cell(poll, node, *column))
+                    .map(|column| self.cell(poll, member, *column))
                     .collect()
             })
             .collect();
         let has_content = |index: &usize| cells.iter().any(|row| !row[*index].is_empty());
         let visible: Vec<usize> = (0..all.len()).filter(has_content).collect();
-        let rows = nodes.iter().zip(&cells).map(|(node, cells)| Row {
-            mark: mark(node, &poll.node.hash),
+        let rows = nodes.iter().zip(&cells).map(|(member, cells)| Row {
+            mark: mark(member, &poll.node.hash),
             cells: visible.iter().map(|index| cells[*index].clone()).collect(),
         });
         (
@@ -258,22 +260,22 @@ impl Model {
         )
     }
 
-    fn cell(&self, poll: &Poll, node: &Node, column: Column) -> String {
+    fn cell(&self, poll: &Poll, member: &Member, column: Column) -> String {
         // The statistics of an offline board are stale.
-        let stats = poll.boards.get(&node.hash).filter(|_| node.alive);
+        let stats = poll.boards.get(&member.node.hash).filter(|_| member.alive);
         let of = |text: fn(&NodeStats) -> Option<String>| stats.and_then(text);
         let cell = match column {
-            Column::Name => Some(escaped(&node.label())),
-            Column::State => Some(describe_state(node)),
+            Column::Name => Some(escaped(&roster::label(&member.node))),
+            Column::State => Some(describe_state(member)),
             Column::Keys => of(|stats| Some(stats.items.to_string())),
-            Column::Since => Some(format_ms(node.for_ms)),
-            Column::Address => node.address().map(|address| escaped(&address)),
+            Column::Since => Some(format_ms(member.for_ms)),
+            Column::Address => roster::address(&member.node).map(|address| escaped(&address)),
             Column::Up => of(|stats| Some(format_ms(stats.uptime_ms))),
             Column::Rate => stats
-                .and(self.rates.of_board(&node.hash))
+                .and(self.rates.of_board(&member.node.hash))
                 .map(|rate| format!("{rate:.1}")),
             Column::Memory => of(|stats| stats.memory_bytes.map(format_bytes)),
-            Column::Version => node.version.as_deref().map(escaped),
+            Column::Version => member.node.version.as_deref().map(escaped),
         };
         cell.unwrap_or_default()
     }
@@ -345,7 +347,7 @@ fn health(poll: &Poll) -> Vec<Span> {
     if stats.problems.is_empty() {
         lines.push(Span::new(Tone::Good, "problems: none"));
     }
-    for (severity, text) in poll.files.describe() {
+    for (severity, text) in state::describe(&poll.files) {
         let tone = match severity {
             Severity::Normal => Tone::Plain,
             Severity::Warning => Tone::Warn,
@@ -354,11 +356,7 @@ fn health(poll: &Poll) -> Vec<Span> {
         lines.push(Span::new(tone, format!("files: {text}")));
     }
     lines.extend(change::voters(poll));
-    lines.extend(
-        poll.cluster
-            .caveat()
-            .map(|text| Span::new(Tone::Warn, text)),
-    );
+    lines.extend(roster::caveat(&poll.cluster).map(|text| Span::new(Tone::Warn, text)));
     lines
 }
 

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::client::rpc::{Client, Route, RpcError};
-use crate::client::shape::{BoardStats, Cluster, ClusterState, NodeState, NodeStats};
-use crate::file::state::{self, FileState};
+use crate::client::rpc::{Client, Route, Routed, RpcError};
+use crate::file::state;
+use crate::output::out::one_line;
+use roundel_service::file::bucket::FileSpace;
+use roundel_service::method::state::{Cluster, ClusterState, Node, NodeState};
+use roundel_service::method::stats::NodeStats;
 
 /// In larger rings only the queried board's statistics are shown, because every poll would make it
 /// call all other boards.
@@ -26,13 +29,13 @@ pub struct RawPoll {
 #[derive(Clone, Debug)]
 pub struct Poll {
     /// The state of the queried board.
-    pub node: NodeState,
+    pub node: Node,
     /// The ring, with its boards sorted by id.
     pub cluster: Cluster,
     /// The statistics of the queried board.
     pub stats: NodeStats,
     /// The state of the ring's files.
-    pub files: FileState,
+    pub files: FileSpace,
     /// Statistics by board id, for all boards that replied, including the queried one.
     pub boards: BTreeMap<String, NodeStats>,
 }
@@ -73,23 +76,23 @@ impl RawPoll {
     /// # Errors
     /// Fails if a result does not have the expected format.
     pub fn parse(&self) -> Result<Poll, serde_json::Error> {
-        let node: NodeState = serde_json::from_str(self.node.get())?;
+        let NodeState { node, .. } = serde_json::from_str(self.node.get())?;
         let state: ClusterState = serde_json::from_str(self.cluster_state.get())?;
         let stats: NodeStats = serde_json::from_str(self.stats.get())?;
-        let entries: Vec<BoardStats> = match &self.boards {
+        let entries: Vec<Routed<NodeStats>> = match &self.boards {
             Some(boards) => serde_json::from_str(boards.get())?,
             None => Vec::new(),
         };
-        let with_result = |entry: BoardStats| Some((entry.dest, entry.result?));
+        let with_result = |entry: Routed<NodeStats>| Some((entry.dest, entry.result?));
         let mut boards: BTreeMap<_, _> = entries.into_iter().filter_map(with_result).collect();
         boards.insert(node.hash.clone(), stats.clone());
         let mut cluster = state.cluster;
-        cluster.nodes.sort_by(|a, b| a.hash.cmp(&b.hash));
+        cluster.nodes.sort_by(|a, b| a.node.hash.cmp(&b.node.hash));
         Ok(Poll {
             node,
             cluster,
             stats,
-            files: FileState::parse(self.files.as_deref()),
+            files: state::parse(self.files.as_deref()),
             boards,
         })
     }
@@ -104,7 +107,7 @@ impl RawPoll {
             self.cluster_state.get(),
             self.stats.get()
         );
-        json.replace(['\n', '\r'], " ")
+        one_line(&json)
     }
 }
 

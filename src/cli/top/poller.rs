@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::poll::{self, Poll};
+use crate::client::roster::endpoint;
 use crate::client::rpc::{Client, RpcError};
 
 /// The number of consecutive failures after which other boards are tried.
@@ -105,8 +106,8 @@ impl Poller {
 /// Returns the addresses of the online boards other than the polled one.
 fn others(poll: &Poll) -> Vec<SocketAddr> {
     let nodes = poll.cluster.nodes.iter();
-    let online = nodes.filter(|node| node.alive && node.hash != poll.node.hash);
-    online.filter_map(|node| node.endpoint()).collect()
+    let online = nodes.filter(|it| it.alive && it.node.hash != poll.node.hash);
+    online.filter_map(|it| endpoint(&it.node)).collect()
 }
 
 async fn fetch_poll(client: &mut Client, all_boards: bool) -> Result<Poll, RpcError> {

@@ -1,12 +1,11 @@
 //! Computes operation rates and latencies from the boards' cumulative counters.
 //!
 //! A restarted board counts from zero again, so its counters are then taken as the difference.
-//! Boards that do not count operations have no rates.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::client::shape::{NodeStats, Operations};
+use roundel_service::method::stats::{NodeStats, Operations};
 
 /// The time window for latency percentiles.
 pub const WINDOW: Duration = Duration::from_secs(60);
@@ -45,7 +44,7 @@ impl Rates {
     pub fn push(&mut self, at: Duration, boards: &BTreeMap<String, NodeStats>) {
         let counting = boards
             .iter()
-            .filter_map(|(id, stats)| Some((id.clone(), stats.operations.clone()?)));
+            .map(|(id, stats)| (id.clone(), stats.operations.clone()));
         self.readings.push_back((at, counting.collect()));
         // Keep the newest reading outside the window, as the window's baseline.
         while self.readings.len() > READINGS_MAX
@@ -158,10 +157,7 @@ mod tests {
     use super::*;
 
     fn stats(operations: serde_json::Value) -> NodeStats {
-        serde_json::from_value(serde_json::json!({"uptime_ms": 1, "items": 1,
-            "under_replicated": 0, "safe_to_unplug": true, "store": "open",
-            "operations": operations}))
-        .unwrap()
+        serde_json::from_value(serde_json::json!({"operations": operations})).unwrap()
     }
 
     fn reading(
@@ -198,15 +194,6 @@ mod tests {
         assert_eq!(rates.of_board("a"), Some(4.0));
         assert_eq!(rates.of_board("b"), None);
         assert_eq!(rates.ring().unwrap().p50_us, None);
-    }
-
-    #[test]
-    fn boards_without_counters_have_no_rates() {
-        let mut rates = Rates::default();
-        let no_counters = BTreeMap::from([("a".to_owned(), stats(serde_json::Value::Null))]);
-        rates.push(Duration::from_secs(1), &no_counters);
-        rates.push(Duration::from_secs(2), &no_counters);
-        assert_eq!(rates.ring(), None);
     }
 
     #[test]

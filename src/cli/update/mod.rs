@@ -15,9 +15,8 @@ use tokio::time::Instant;
 
 use self::file::{Chosen, UpdateFile};
 use super::client::args::ClientArgs;
-use super::client::rpc::{Client, RpcError};
-use super::client::shape::{ClusterState, ImageState, LastUpdate, Node, NodeState};
-use super::client::target;
+use super::client::rpc::Client;
+use super::client::{roster, target};
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped, note};
 use super::output::progress::Progress;
@@ -26,6 +25,9 @@ use roundel_base::text::counted;
 use roundel_runtime::client::Tls;
 use roundel_runtime::tls::Pin;
 use roundel_runtime::update;
+use roundel_service::method::state::Member;
+use roundel_service::method::stats::NodeStats;
+use roundel_service::update::{Image, LastUpdate};
 use roundel_wire::update::HEAD_BYTES;
 
 /// Timeout for each upload call. Long, because an SD card is slow to sync.
@@ -86,32 +88,30 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let file = UpdateFile::open(&args.file)?;
     let mut client = target::connect(&args.client).await?;
     if !args.rolling {
-        let Image {
-            state: image,
-            kernel,
-        } = fetch_image(&mut client).await?.ok_or_else(no_image)?;
+        let image = client.node_state().await?.image.ok_or_else(no_image)?;
         let next = "nothing was sent; use the release's file for all boards, or write a new card";
         let file = file
-            .choose(&image.board, &kernel)
+            .choose(&image.board, &image.kernel)
             .map_err(|why| Failure::new(Kind::Failed, why, next))?;
         return update_board(&file, &args.client, client.address(), &image, &args, out).await;
     }
-    let this: NodeState = client.call_as("get_node_state", &json!({})).await?;
-    let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-    if let Some(caveat) = state.cluster.caveat() {
+    let this = client.node_state().await?.node;
+    let cluster = client.cluster().await?;
+    if let Some(caveat) = roster::caveat(&cluster) {
         note(caveat);
     }
     let mut skipped = 0;
-    for node in update_order(state.cluster.nodes, &this.hash) {
-        if let Err(why) = update_or_skip(&file, &node, &args, out).await? {
+    for member in update_order(cluster.nodes, &this.hash) {
+        let node = &member.node;
+        if let Err(why) = update_or_skip(&file, &member, &args, out).await? {
             skipped += 1;
             match args.client.json {
                 true => writeln!(
                     out,
                     "{}",
-                    json!({"board": node.address(), "id": node.hash, "skipped": why})
+                    json!({"board": roster::address(node), "id": node.hash, "skipped": why})
                 )?,
-                false => note(&format!("skipped {}: {why}", escaped(&node.label()))),
+                false => note(&format!("skipped {}: {why}", escaped(&roster::label(node)))),
             }
         }
     }
@@ -126,8 +126,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 }
 
 /// Sorts the boards by id, with the queried board last.
-fn update_order(mut nodes: Vec<Node>, queried: &str) -> Vec<Node> {
-    nodes.sort_by(|a, b| (a.hash == queried, &a.hash).cmp(&(b.hash == queried, &b.hash)));
+fn update_order(mut nodes: Vec<Member>, queried: &str) -> Vec<Member> {
+    nodes.sort_by_key(|it| (it.node.hash == queried, it.node.hash.clone()));
     nodes
 }
 
@@ -135,12 +135,12 @@ fn update_order(mut nodes: Vec<Node>, queried: &str) -> Vec<Node> {
 /// the outer one aborts the whole update.
 async fn update_or_skip(
     file: &UpdateFile,
-    node: &Node,
+    member: &Member,
     args: &Args,
     out: &mut Out,
 ) -> Result<Result<(), String>, Failure> {
-    let address = node.address().filter(|_| node.alive);
-    let Some(address) = address else {
+    let node = &member.node;
+    let Some(address) = roster::address(node).filter(|_| member.alive) else {
         return Ok(Err("it is offline".to_owned()));
     };
     let mut node_args = args.client.clone();
@@ -149,21 +149,17 @@ async fn update_or_skip(
     }
     let address = target::resolve(&address).await?;
     let mut client = target::client(&node_args, address)?;
-    let Some(Image {
-        state: image,
-        kernel,
-    }) = fetch_image(&mut client).await?
-    else {
+    let Some(image) = client.node_state().await?.image else {
         return Ok(Err(
             "it does not run an SD card image; update its package instead".to_owned(),
         ));
     };
-    let file = match file.choose(&image.board, &kernel) {
+    let file = match file.choose(&image.board, &image.kernel) {
         Ok(file) => file,
         Err(why) => return Ok(Err(why)),
     };
     if image.commit == file.commit && !image.trial {
-        let (name, commit) = (escaped(&node.label()), &image.commit);
+        let (name, commit) = (escaped(&roster::label(node)), &image.commit);
         match args.client.json {
             true => writeln!(
                 out,
@@ -182,17 +178,12 @@ async fn update_or_skip(
 /// Gives the other boards time to get ready to stand in, after the last one's restart. A ring that
 /// has no spare replica is updated all the same.
 async fn wait_until_safe(client: &mut Client) {
-    let state = client
-        .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
-        .await;
-    let is_whole = |nodes: &[Node]| nodes.len() > 1 && nodes.iter().all(|node| node.alive);
-    let (can_be_safe, start) = (
-        state.is_ok_and(|it| is_whole(&it.cluster.nodes)),
-        Instant::now(),
-    );
+    let members = client.cluster().await.unwrap_or_default().nodes;
+    let can_be_safe = members.len() > 1 && members.iter().all(|it| it.alive);
+    let start = Instant::now();
     while can_be_safe && start.elapsed() < UPLOAD_TIMEOUT {
-        let stats = client.call_as("get_node_stats", &json!({})).await;
-        if !stats.is_ok_and(|it: serde_json::Value| it["safe_to_unplug"] == false) {
+        let stats = client.fetch("get_node_stats").await;
+        if !stats.is_ok_and(|it: NodeStats| !it.safe_to_unplug) {
             return;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -204,7 +195,7 @@ async fn update_board(
     file: &Chosen,
     board_args: &ClientArgs,
     address: SocketAddr,
-    before: &ImageState,
+    before: &Image,
     args: &Args,
     out: &mut Out,
 ) -> Result<(), Failure> {
@@ -280,16 +271,9 @@ async fn wait_for_outcome(client: &mut Client) -> Result<LastUpdate, Failure> {
     let start = Instant::now();
     while start.elapsed() < OUTCOME_TIMEOUT {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let queried: Result<NodeState, RpcError> =
-            client.call_as("get_node_state", &json!({})).await;
         // The board does not respond while it restarts.
-        let Ok(NodeState {
-            image: Some(image), ..
-        }) = queried
-        else {
-            continue;
-        };
-        match image.last_update {
+        let state = client.node_state().await.unwrap_or_default();
+        match state.image.and_then(|it| it.last_update) {
             Some(last) if ["good", "back", "refused"].contains(&last.outcome.as_str()) => {
                 return Ok(last);
             }
@@ -301,23 +285,6 @@ async fn wait_for_outcome(client: &mut Client) -> Result<LastUpdate, Failure> {
         format!("{} did not come back after the update", client.address()),
         "check the board's console and LED; power-cycle it to return to the previous version",
     ))
-}
-
-#[derive(serde::Deserialize)]
-struct Image {
-    #[serde(flatten)]
-    state: ImageState,
-    #[serde(default)]
-    kernel: String,
-}
-
-async fn fetch_image(client: &mut Client) -> Result<Option<Image>, Failure> {
-    #[derive(serde::Deserialize)]
-    struct State {
-        image: Option<Image>,
-    }
-    let state: State = client.call_as("get_node_state", &json!({})).await?;
-    Ok(state.image)
 }
 
 fn no_image() -> Failure {
@@ -334,13 +301,9 @@ mod tests {
 
     #[test]
     fn queried_board_is_updated_last() {
-        let node = |id: &str| -> Node {
-            serde_json::from_value(json!({"name": null, "hash": id, "addr": null, "port": null,
-                "state": "active", "alive": true}))
-            .unwrap()
-        };
+        let node = |id: &str| serde_json::from_value(json!({"hash": id})).unwrap();
         let order = update_order(vec![node("b"), node("a"), node("c")], "a");
-        let ids: Vec<_> = order.iter().map(|node| node.hash.as_str()).collect();
+        let ids: Vec<_> = order.iter().map(|it| it.node.hash.as_str()).collect();
         assert_eq!(ids, ["b", "c", "a"]);
     }
 }

@@ -8,6 +8,7 @@
 
 mod body;
 mod error;
+mod result;
 mod transfer;
 
 use std::net::SocketAddr;
@@ -23,6 +24,7 @@ use serde_json::value::RawValue;
 
 pub(crate) use body::RequestBody;
 pub use error::{Answer, RpcError};
+pub(crate) use result::{Parsed, Routed};
 
 use super::credential::{Credential, Session, board_that_needs_tls};
 use super::zone;
@@ -237,8 +239,7 @@ impl Client {
         params: &P,
     ) -> Result<T, RpcError> {
         let result = self.call(method, params).await?;
-        serde_json::from_str(result.get())
-            .map_err(|_| self.unexpected_response(200, result.get().as_bytes()))
+        self.parse(&result)
     }
 
     /// Calls a method on this board, or on those that `route` names.

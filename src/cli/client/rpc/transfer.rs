@@ -3,7 +3,6 @@
 use hyper::body::{Body, Incoming};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Request, Response};
-use serde_json::{Value, json};
 
 use super::{Client, RequestBody, RpcError};
 use crate::client::credential::Credential;
@@ -16,11 +15,11 @@ impl Client {
     /// cluster key, the reply that gives the board's id for pinning is signed.
     pub(crate) async fn confidential(&mut self) -> Result<Client, RpcError> {
         let mut secure = self.another();
-        if self.tls == Tls::Off && !self.address.ip().is_loopback() {
-            let state: Value = self.call_as("get_node_state", &json!({})).await?;
-            if let Some(id) = state["hash"].as_str().and_then(|id| id.parse().ok()) {
-                secure = secure.with_tls(Tls::Pinned(Pin(id)));
-            }
+        if self.tls == Tls::Off
+            && !self.address.ip().is_loopback()
+            && let Ok(id) = self.node_state().await?.node.hash.parse()
+        {
+            secure = secure.with_tls(Tls::Pinned(Pin(id)));
         }
         Ok(secure)
     }
