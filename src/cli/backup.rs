@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::output::out::{escaped, note};
@@ -69,4 +70,14 @@ pub(crate) fn definition_count(program: &Program) -> usize {
         .keys()
         .map(|list| entries(program, list).len())
         .sum()
+}
+
+/// Returns the name of a definition. A route without one is named after its ends.
+pub(crate) fn name_of(definition: &RawValue) -> String {
+    let members: Value = serde_json::from_str(definition.get()).unwrap_or_default();
+    let text = |member: &str| members[member].as_str().unwrap_or_default();
+    match text("name") {
+        "" => format!("{}>{}", text("src"), text("dest")),
+        name => name.to_owned(),
+    }
 }

@@ -1,6 +1,6 @@
 //! `roundel check`: the scrub, damaged files, and the records that are set aside.
 
-use std::io::{IsTerminal, Write, stderr, stdin};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -113,7 +113,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if args.aside {
         return list_aside(&mut client, args.client.json, out).await;
     }
-    if args.accept && !args.yes && stdin().is_terminal() && stderr().is_terminal() {
+    if args.accept && !args.yes && crate::remove::can_ask() {
         confirm_deletion(&mut client).await?;
     }
     let (action, mut started) = (action_of(&args), DataState::default());
@@ -269,7 +269,7 @@ fn print(state: &DataState, out: &mut Out) -> Result<(), Failure> {
         "DAMAGE FOUND",
         "SET ASIDE",
     ];
-    let mut rows = vec![header.map(str::to_owned).to_vec()];
+    let mut rows = Vec::new();
     for board in &state.boards {
         let known = |text: String| {
             if board.reason.is_some() {
@@ -287,7 +287,7 @@ fn print(state: &DataState, out: &mut Out) -> Result<(), Failure> {
             known(board.set_aside.to_string()),
         ]);
     }
-    writeln!(out, "{}", table(&rows, out.paint).trim_end())?;
+    writeln!(out, "{}", table(&header, rows, out.paint).trim_end())?;
     let problems = state
         .boards
         .iter()

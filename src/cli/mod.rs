@@ -60,6 +60,7 @@ mod site;
 pub mod span;
 pub mod status;
 mod supervisor;
+mod system;
 mod tolerant;
 pub mod top;
 pub mod update;

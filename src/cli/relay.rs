@@ -15,6 +15,7 @@ use super::client::rpc::Client;
 use super::client::{roster, target, zone};
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped};
+use super::system::random;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_runtime::relay::PORT_CLIENTS;
 use roundel_service::method::message::Messages;
@@ -161,10 +162,7 @@ async fn send(args: &Send, out: &mut Out) -> Result<(), Failure> {
         (None, true) => vec!["127.0.0.1".to_owned()],
         (None, false) => online_hosts(target::connect(&args.client).await?).await?,
     };
-    let mut seed = [0; 32];
-    getrandom::fill(&mut seed)
-        .map_err(|_| Failure::failed("cannot get random numbers from the system"))?;
-    let mut rng = seeded(seed, 0);
+    let mut rng = seeded(random()?, 0);
     let count = args.count.unwrap_or(match args.text {
         Some(_) => 1,
         None => usize::MAX,

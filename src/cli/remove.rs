@@ -191,7 +191,7 @@ async fn select(client: &mut Client, prefix: &str) -> Result<Selection, Failure>
 
 /// Asks on the terminal whether to remove `keys`. Any answer but yes cancels.
 pub(crate) fn confirm(keys: &str) -> Result<(), Failure> {
-    if !stdin().is_terminal() || !stderr().is_terminal() {
+    if !can_ask() {
         return Err(Failure::usage(
             format!("removing {keys} needs confirmation, but there is no terminal to ask on"),
             "nothing was removed; add --yes to confirm",
@@ -201,9 +201,19 @@ pub(crate) fn confirm(keys: &str) -> Result<(), Failure> {
     ask(&question).map_err(|failure| failure.with_what("cancelled; nothing was removed"))
 }
 
+/// Returns whether there is a terminal on which to ask.
+pub(crate) fn can_ask() -> bool {
+    stdin().is_terminal() && stderr().is_terminal()
+}
+
+/// Like [`ask`], but continues if there is no terminal.
+pub(crate) fn ask_on_terminal(question: &str) -> Result<(), Failure> {
+    if can_ask() { ask(question) } else { Ok(()) }
+}
+
 /// Asks a question on the terminal. Fails unless the answer is yes.
 pub(crate) fn ask(question: &str) -> Result<(), Failure> {
-    if !stdin().is_terminal() || !stderr().is_terminal() {
+    if !can_ask() {
         return Err(Failure::usage(
             format!("there is no terminal on which to ask: {question}"),
             "nothing was changed; add --yes to confirm",

@@ -70,9 +70,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let header = ["CLUSTER", "ID", "ADDRESS", "RING"]
-        .map(str::to_owned)
-        .to_vec();
+    let header = ["CLUSTER", "ID", "ADDRESS", "RING"];
     let rows = boards.map(|(board, ring)| {
         vec![
             escaped(&board.cluster),
@@ -81,8 +79,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             escaped(&format!("{:.8}", ring.as_deref().unwrap_or("-"))),
         ]
     });
-    let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
-    write!(out, "{}", table(&rows, out.paint))?;
+    write!(out, "{}", table(&header, rows, out.paint))?;
     Ok(())
 }
 
@@ -134,7 +131,7 @@ async fn run_all(args: &Args, out: &mut Out) -> Result<(), Failure> {
         return Ok(());
     }
     let header = ["TYPE", "NAME", "LOCATION", "SERVER"];
-    let mut rows = vec![header.map(str::to_owned).to_vec()];
+    let mut rows = Vec::new();
     for device in &devices {
         let text = |text: &Option<String>| escaped(text.as_deref().unwrap_or("-"));
         rows.push(vec![
@@ -144,7 +141,7 @@ async fn run_all(args: &Args, out: &mut Out) -> Result<(), Failure> {
             text(&device.server),
         ]);
     }
-    write!(out, "{}", table(&rows, out.paint))?;
+    write!(out, "{}", table(&header, rows, out.paint))?;
     for device in &devices {
         if let Some(problem) = &device.problem {
             note(&escaped(&format!("{}: {problem}", device.location)));

@@ -97,19 +97,11 @@ fn list(peers: &[Peer], out: &mut Out) -> Result<(), Failure> {
     if peers.is_empty() {
         return Ok(writeln!(out, "no peers found")?);
     }
-    let mut rows = vec![
-        ["NAME", "ID", "ADDRESS", "GROUPS"]
-            .map(str::to_owned)
-            .to_vec(),
-    ];
-    rows.extend(peers.iter().map(|peer| {
-        let groups = escaped(&peer.groups.join(", "));
-        vec![
-            escaped(&peer.name),
-            escaped(&short(&peer.id)),
-            peer.address.to_string(),
-            groups,
-        ]
-    }));
-    Ok(write!(out, "{}", table(&rows, out.paint))?)
+    let rows = peers.iter().map(|peer| {
+        let (id, address) = (short(&peer.id), peer.address.to_string());
+        let cells = [&peer.name, &id, &address, &peer.groups.join(", ")];
+        cells.map(|it| escaped(it)).to_vec()
+    });
+    let header = ["NAME", "ID", "ADDRESS", "GROUPS"];
+    Ok(write!(out, "{}", table(&header, rows, out.paint))?)
 }

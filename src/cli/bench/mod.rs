@@ -17,6 +17,7 @@ use super::client::target;
 use super::failure::{Failure, Kind};
 use super::output::out::Out;
 use super::output::progress::Progress;
+use super::system::random;
 use roundel_base::text::counted;
 
 pub mod connection;
@@ -247,14 +248,4 @@ fn cpu_time() -> Result<Duration, Failure> {
         .map_err(|error| Failure::failed(format!("cannot read the CPU time: {error}")))?;
     let us = usage.user_time().num_microseconds() + usage.system_time().num_microseconds();
     Ok(Duration::from_micros(u64::try_from(us).unwrap_or(0)))
-}
-
-fn random<const N: usize>() -> Result<[u8; N], Failure> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| {
-        Failure::failed(format!(
-            "cannot get random numbers from the system: {error}"
-        ))
-    })?;
-    Ok(bytes)
 }

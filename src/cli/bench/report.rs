@@ -117,7 +117,7 @@ impl Report<'_> {
             counted(args.value_bytes, "byte"),
         )?;
         let header = ["", "COUNT", "/S", "P50", "P90", "P99", "P99.9", "MAX"];
-        let mut rows = vec![header.map(str::to_owned).to_vec()];
+        let mut rows = Vec::new();
         for (name, tally) in self.tallies() {
             let mut row = vec![name.to_owned(), tally.count().to_string()];
             row.push(format!("{:.0}", measured.per_second(tally)));
@@ -126,7 +126,7 @@ impl Report<'_> {
             row.extend(times.map(|ms| format!("{ms:.2} ms")));
             rows.push(row);
         }
-        write!(out, "{}", table(&rows, out.paint))?;
+        write!(out, "{}", table(&header, rows, out.paint))?;
         writeln!(
             out,
             "\nThe load generator used {:.3} ms of processor time for each request.",

@@ -6,11 +6,10 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use super::login::Login;
+use super::login::{Login, replace_file};
 use super::rpc::{Client, RpcError};
 use crate::failure::{Failure, Kind};
 use roundel_base::id::Id;
-use roundel_runtime::datadir::write_atomically;
 use roundel_service::failover::authority::AuthorityView;
 use roundel_wire::jsonrpc::Code;
 
@@ -49,10 +48,7 @@ pub(crate) fn save(authority: &AuthorityView) -> Result<PathBuf, Failure> {
         let system = SYSTEM_FILES.iter().find_map(|it| fs::read(it).ok());
         let text = [authority.pem.as_bytes(), &system.unwrap_or_default()].concat();
         fs::create_dir_all(path.parent().ok_or(ErrorKind::NotFound)?)?;
-        // Several commands may save at once.
-        let own = path.with_extension(std::process::id().to_string());
-        write_atomically(&own, &text)?;
-        fs::rename(own, &path).map(|()| path)
+        replace_file(&path, &text).map(|()| path)
     };
     write().map_err(|error| {
         let what = format!("cannot store the ring's certificate authority: {error}");

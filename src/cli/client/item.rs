@@ -1,12 +1,13 @@
 //! Items together with their type, as scans return them and exports store them.
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use roundel_base::merge::Kind;
 use roundel_base::version::Version;
 use roundel_service::method::bucket::{self, Item};
+use roundel_service::method::result::present;
 
 /// An id or a version in a result. It is only passed on or shown, so its form is not checked.
 pub(crate) type Text = Option<String>;
@@ -90,11 +91,6 @@ impl From<Item<Text>> for TypedItem {
             locked: item.locked,
         }
     }
-}
-
-/// Deserializes a member that is present as `Some`, even if it is `null`.
-fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
-    Box::<RawValue>::deserialize(from).map(Some)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -93,10 +93,7 @@ impl Login {
             .recursive(true)
             .mode(0o700)
             .create(folder)?;
-        // Several commands may save at once.
-        let own = path.with_extension(std::process::id().to_string());
-        write_atomically(&own, &serde_json::to_vec_pretty(self)?)?;
-        std::fs::rename(own, &path).map(|()| path)
+        replace_file(&path, &serde_json::to_vec_pretty(self)?).map(|()| path)
     }
 
     pub(crate) fn client(&self, board: Board) -> Result<Client, Failure> {
@@ -213,4 +210,11 @@ impl Login {
         boards.extend(former.filter(|_| self.token.is_some()).take(room));
         boards
     }
+}
+
+/// Replaces a file that several commands may save at once.
+pub(super) fn replace_file(path: &Path, content: &[u8]) -> std::io::Result<()> {
+    let own = path.with_extension(std::process::id().to_string());
+    write_atomically(&own, content)?;
+    std::fs::rename(own, path)
 }

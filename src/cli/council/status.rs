@@ -14,6 +14,7 @@ use roundel_council::report::{CouncilState, CouncilView, MemberView};
 
 const GET_COUNCIL: &str = "get_council";
 
+/// Returns the council. It is empty if the ring is in none.
 pub(super) async fn fetch(board: &mut Client) -> Result<CouncilState, Failure> {
     let view: CouncilView = call(board, GET_COUNCIL, &json!({})).await?;
     Ok(view.state.unwrap_or_default())

@@ -14,6 +14,7 @@ use tokio::process::{Child, ChildStdout, Command};
 
 use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
+use crate::system::random;
 use roundel_security::key::ClusterKey;
 
 /// Timeout for a board to become ready after its start.
@@ -230,16 +231,6 @@ impl Board {
             .await
             .map_err(|error| Failure::failed(format!("cannot kill {}: {error}", self.name)))
     }
-}
-
-fn random<const N: usize>() -> Result<[u8; N], Failure> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| {
-        Failure::failed(format!(
-            "cannot get random numbers from the system: {error}"
-        ))
-    })?;
-    Ok(bytes)
 }
 
 /// Sends SIGTERM to a process.

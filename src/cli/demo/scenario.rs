@@ -17,6 +17,8 @@ use roundel_service::method::stats::NodeStats;
 const KEYS: usize = 12;
 /// The number of keys written while a board is offline.
 const KEYS_IN_OUTAGE: usize = 6;
+/// The prefixes and numbers of all keys that are written.
+const ALL_KEYS: [(&str, usize); 2] = [("key", KEYS), ("meanwhile", KEYS_IN_OUTAGE)];
 /// The interval at which boards are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for the ring to form.
@@ -204,13 +206,7 @@ async fn kill_board(
     let text = format!("killed {name} without warning (SIGKILL), as a power cut would");
     narrator.event("kill", &text, json!({"name": name}))?;
     put(ring, 0, "meanwhile", KEYS_IN_OUTAGE, narrator).await?;
-    get(
-        ring,
-        boards - 1,
-        &[("key", KEYS), ("meanwhile", KEYS_IN_OUTAGE)],
-        narrator,
-    )
-    .await?;
+    get(ring, boards - 1, &ALL_KEYS, narrator).await?;
     for index in (0..boards).filter(|index| *index != 1) {
         let remaining = DETECT_TIMEOUT.saturating_sub(killed.elapsed());
         wait_for_ring(ring, index, boards - 1, remaining).await?;
@@ -219,13 +215,7 @@ async fn kill_board(
     let text = format!("all other boards detected that {name} is offline after {ms} ms");
     narrator.event("noticed", &text, json!({"name": name, "ms": ms}))?;
     read_file(ring.board(boards - 1), narrator).await?;
-    get(
-        ring,
-        0,
-        &[("key", KEYS), ("meanwhile", KEYS_IN_OUTAGE)],
-        narrator,
-    )
-    .await
+    get(ring, 0, &ALL_KEYS, narrator).await
 }
 
 /// Restarts the killed board; it must catch up on the writes that it missed.
@@ -245,13 +235,7 @@ async fn restart_board(
     let ms = millis(started.elapsed());
     let text = format!("all {boards} boards are in the ring again, {ms} ms after the restart");
     narrator.event("back", &text, json!({"ms": ms}))?;
-    get(
-        ring,
-        1,
-        &[("key", KEYS), ("meanwhile", KEYS_IN_OUTAGE)],
-        narrator,
-    )
-    .await?;
+    get(ring, 1, &ALL_KEYS, narrator).await?;
     for index in 0..boards {
         let remaining = REPAIR_TIMEOUT.saturating_sub(started.elapsed());
         wait_for_repair(ring.board(index), remaining).await?;

@@ -154,10 +154,13 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
         Ok(state) => state,
         Err(error) => return vec![unreachable_finding(&error)],
     };
+    let stats = client.fetch("get_node_stats").await;
+    let problems = stats.map_or_else(|_| Vec::new(), |it: NodeStats| it.problems);
+    // If its ring refuses the board, that explains all other symptoms.
     if roster::is_excluded(&state)
-        && let Some(finding) = check_exclusion(client).await
+        && let Some((fact, remedy)) = problems.first().and_then(|it| it.split_once(". "))
     {
-        return vec![finding];
+        return vec![Finding::bad(fact, remedy)];
     }
     let mut findings = vec![check_state(&state.node, client)];
     findings.extend(state.medium.as_ref().map(check_store));
@@ -166,8 +169,6 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
         is_alone = cluster.nodes.len() <= 1;
         findings.push(check_neighbours(&cluster));
     }
-    let stats = client.fetch("get_node_stats").await;
-    let problems = stats.map_or_else(|_| Vec::new(), |it: NodeStats| it.problems);
     if let Ok(network) = client.fetch("get_network_state").await {
         let has_revoked = is_alone && has_revoked(client).await;
         let isolation_remedy = is_alone.then_some(match problems.is_empty() {
@@ -187,13 +188,6 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
     let odd = |problem| Finding::odd(problem, "run `roundel status` for details");
     findings.extend(problems.into_iter().map(odd));
     findings
-}
-
-/// Returns the problem of a board that its ring refuses, which explains all other symptoms.
-async fn check_exclusion(client: &mut Client) -> Option<Finding> {
-    let stats: NodeStats = client.fetch("get_node_stats").await.ok()?;
-    let (fact, remedy) = stats.problems.first()?.split_once(". ")?;
-    Some(Finding::bad(fact, remedy))
 }
 
 /// Returns whether the board knows of a revocation.

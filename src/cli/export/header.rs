@@ -1,8 +1,5 @@
 //! Fetches the program for the header of a backup, and lists what the backup leaves out.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::backup::{self, Header, Program};
@@ -10,6 +7,7 @@ use crate::client::rpc::{Client, RpcError};
 use crate::failure::{Failure, Kind};
 use crate::output::out::counted;
 use crate::script::{MASK, METADATA};
+use crate::system;
 use roundel_base::time::WallTime;
 use roundel_service::program::show::{Exported, ProgramView};
 
@@ -35,7 +33,7 @@ pub(super) async fn fetch(
     let devices = backup::entries(&program, "devices").into_iter();
     let masked_devices: Vec<String> = devices
         .filter(|it| it.get().contains(MASK))
-        .map(name_of)
+        .map(backup::name_of)
         .collect();
     let mut has_secrets = false;
     if !masked_devices.is_empty() {
@@ -59,12 +57,9 @@ pub(super) async fn fetch(
             "{definitions} that this board's release is too old to read"
         ));
     }
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
     let header = Header {
         backup: backup::FORMAT,
-        created: WallTime(now.as_millis() as u64).to_string(),
+        created: WallTime(system::now().as_millis() as u64).to_string(),
         omitted,
         program,
     };
@@ -103,9 +98,4 @@ async fn fetch_unmasked(client: &mut Client) -> Result<(Program, u64), RpcError>
     let mut secure = client.confidential().await?;
     let exported: Exported = secure.fetch("export_program").await?;
     Ok((secure.parse(&exported.program)?, exported.unreadable))
-}
-
-fn name_of(definition: &RawValue) -> String {
-    let members: Value = serde_json::from_str(definition.get()).unwrap_or_default();
-    members["name"].as_str().unwrap_or_default().to_owned()
 }

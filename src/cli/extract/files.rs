@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -78,13 +78,10 @@ pub(super) fn list(
     is_json: bool,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let mut print = |name: &str, size: u64, time_ms: u64| match is_json {
-        true => writeln!(
-            out,
-            "{}",
-            json!({"name": name, "size": size, "time_ms": time_ms})
-        ),
-        false => writeln!(out, "{}\t{size}\t{}", WallTime(time_ms), escaped(name)),
+    let mut print = |name: &str, size: u64, time_ms: u64| {
+        let row = json!({"name": name, "size": size, "time_ms": time_ms});
+        let text = format!("{}\t{size}\t{}", WallTime(time_ms), escaped(name));
+        out.report(is_json, row, &text)
     };
     let problems = copies.list(data, (prefix, selection), |file| {
         let entry = &file.version.entry;

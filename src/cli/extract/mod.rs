@@ -82,8 +82,7 @@ pub(crate) struct Args {
 }
 
 fn parse_time(text: &str) -> Result<u64, moment::MomentError> {
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    moment::parse(text, "UTC", now.as_millis() as u64)
+    moment::parse(text, "UTC", crate::system::now().as_millis() as u64)
 }
 
 /// The totals of an extraction, and the file that lists its problems.
@@ -223,10 +222,8 @@ fn conclude(report: &Report, to: &Path, is_json: bool, out: &mut Out) -> Result<
             counted(report.unverified, "file")
         ));
     }
-    match is_json {
-        true => writeln!(out, "{}", serde_json::json!(report))?,
-        false => writeln!(out, "{} to {}", summary(report), shown(to))?,
-    }
+    let text = format!("{} to {}", summary(report), shown(to));
+    out.report(is_json, serde_json::json!(report), &text)?;
     match report.problems {
         0 => Ok(()),
         count => Err(Failure::new(

@@ -1,7 +1,5 @@
 //! `roundel rm`: removes files, folders and buckets.
 
-use std::io::{IsTerminal, Write, stderr, stdin};
-
 use serde_json::json;
 
 use super::batch::{Batch, Detail};
@@ -16,7 +14,7 @@ use crate::client::args::ClientArgs;
 use crate::client::rpc::Parsed;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, format_bytes, note};
-use crate::remove::confirm;
+use crate::remove::{can_ask, confirm};
 use roundel_service::file::bucket::DroppedUploads;
 
 const FOR_KEYS: &str = "`roundel rm` removes files; to remove keys, use `roundel remove KEY` or \
@@ -60,10 +58,7 @@ async fn drop_uploads(session: &mut Session, json: bool, out: &mut Out) -> Resul
     let result = session.call("drop_uploads", &json!({})).await?;
     let result: Parsed<DroppedUploads> = session.client().parse(&result)?;
     let uploads = counted(result.typed.dropped, "unfinished upload");
-    Ok(match json {
-        true => writeln!(out, "{}", result.json),
-        false => writeln!(out, "dropped {uploads}"),
-    }?)
+    Ok(out.report(json, result.json, &format!("dropped {uploads}"))?)
 }
 
 /// Removes the files, and then the buckets that were named.
@@ -97,8 +92,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut total = None;
     if args.recursive && Meter::is_visible() {
         let amount = Plan::new(&selections).measure(&mut session).await?;
-        let can_ask = stdin().is_terminal() && stderr().is_terminal();
-        if can_ask && amount.files > 0 && !args.yes && !args.force {
+        if can_ask() && amount.files > 0 && !args.yes && !args.force {
             confirm_unless_kept(&mut session, &locations, amount).await?;
         }
         total = Some(amount);

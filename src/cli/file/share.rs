@@ -154,16 +154,9 @@ async fn publish(prefix: &str, args: &Args, out: &mut Out) -> Result<(), Failure
 }
 
 async fn end_all(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
-    let result = target::connect(args)
-        .await?
-        .call("end_shares", &json!({}))
-        .await?;
-    let text = if args.json {
-        result.get()
-    } else {
-        "all share links have ended"
-    };
-    Ok(writeln!(out, "{text}")?)
+    let mut client = target::connect(args).await?;
+    let result = client.call("end_shares", &json!({})).await?;
+    Ok(out.report(args.json, result, "all share links have ended")?)
 }
 
 /// Returns the scheme, host and port at which other machines reach the board.

@@ -8,7 +8,7 @@ use super::earlier::call;
 use crate::client::rpc::{Client, Parsed};
 use crate::failure::Failure;
 use crate::output::out::{counted, escaped};
-use roundel_base::time::WallTime;
+use roundel_service::file::exact_time;
 use roundel_service::file::history::author::AuthorView;
 use roundel_service::file::history::method::{BucketHistory, HistoryView, Warning};
 
@@ -50,11 +50,6 @@ pub(super) async fn fresh_state(client: &mut Client, bucket: &str) -> Result<Sta
 /// Returns the first bucket of a result. Without one, the row is that of a bucket without history.
 pub(super) fn first(state: &State) -> BucketHistory {
     state.typed.buckets.first().cloned().unwrap_or_default()
-}
-
-/// Returns a time in RFC 3339, which needs no quotes in a command.
-fn exact_time(time_ms: u64) -> String {
-    format!("{}.{:03}Z", WallTime(time_ms), time_ms % 1_000).replace(' ', "T")
 }
 
 /// Names the authors in a result, after " by ". The text is empty if there are none.

@@ -1,9 +1,8 @@
 //! Restores the program of a backup, after its items.
 
-use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::backup::{self, Program};
+use crate::backup::{self, Program, name_of};
 use crate::client::rpc::{Client, RpcError};
 use crate::failure::{Failure, Kind};
 use crate::output::out::{counted, escaped, note};
@@ -112,16 +111,6 @@ async fn define(client: &mut Client, mut lists: Program, yes: bool) -> Result<us
     }
     client.call("set_program", &lists).await?;
     Ok(changed.len())
-}
-
-/// Returns the name of a definition. A route without one is named after its ends.
-fn name_of(definition: &RawValue) -> String {
-    let members: Value = serde_json::from_str(definition.get()).unwrap_or_default();
-    let text = |member: &str| members[member].as_str().unwrap_or_default();
-    match text("name") {
-        "" => format!("{}>{}", text("src"), text("dest")),
-        name => name.to_owned(),
-    }
 }
 
 fn raw(value: &impl serde::Serialize) -> Box<RawValue> {

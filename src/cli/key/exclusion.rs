@@ -1,7 +1,5 @@
 //! The ring's former boards, and `roundel key reset`, with which a revoked board starts afresh.
 
-use std::io::Write;
-
 use serde_json::json;
 
 use crate::client::args::ClientArgs;
@@ -89,8 +87,6 @@ pub(super) async fn reset(args: &ResetArgs, out: &mut Out) -> Result<(), Failure
         ),
     };
     let result = board.call(method, &json!({})).await?;
-    Ok(match args.client.json {
-        true => writeln!(out, "{}", result.get()),
-        false => writeln!(out, "the board restarts with a new id; {text}\n{DROPPED}"),
-    }?)
+    let text = format!("the board restarts with a new id; {text}\n{DROPPED}");
+    Ok(out.report(args.client.json, result, &text)?)
 }

@@ -52,11 +52,9 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         note("no secret is older than a revocation");
         return Ok(());
     }
-    let mut rows = vec![vec!["SECRET".to_owned(), "NAME".to_owned()]];
-    for it in &all.typed.exposed {
-        rows.push(vec![escaped(&it.secret), escaped(&it.name)]);
-    }
-    write!(out, "{}", table(&rows, out.paint))?;
+    let rows = all.typed.exposed.iter();
+    let rows = rows.map(|it| vec![escaped(&it.secret), escaped(&it.name)]);
+    write!(out, "{}", table(&["SECRET", "NAME"], rows, out.paint))?;
     out.flush()?;
     note("replace each as `roundel status` says, or keep it with --keep SECRET");
     Ok(())

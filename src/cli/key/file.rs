@@ -2,7 +2,7 @@
 //! contacting a board.
 
 use std::fs::OpenOptions;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -12,6 +12,7 @@ use crate::client::credential::key;
 use crate::failure::Failure;
 use crate::output::out::{Out, note};
 use crate::path::default_data_dir;
+use crate::system::random;
 use roundel_node::key_import;
 use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::keyring::read_text;
@@ -67,21 +68,15 @@ pub struct ExportArgs {
     pub(super) json: bool,
 }
 
-fn directory(given: &Option<PathBuf>) -> PathBuf {
+pub(super) fn directory(given: &Option<PathBuf>) -> PathBuf {
     given.clone().or_else(default_data_dir).unwrap_or_default()
 }
 
 /// Reports that a cluster key was written to `path`. The secret itself is not printed.
 fn report(path: &Path, key: &ClusterKey, json: bool, out: &mut Out) -> io::Result<()> {
     let (file, kid) = (path.display().to_string(), key.kid().to_string());
-    match json {
-        true => writeln!(
-            out,
-            "{}",
-            json!({"file": file, "kid": kid, "epoch": key.epoch()})
-        ),
-        false => writeln!(out, "wrote cluster key {kid} to {file}"),
-    }
+    let result = json!({"file": file, "kid": kid, "epoch": key.epoch()});
+    out.report(json, result, &format!("wrote cluster key {kid} to {file}"))
 }
 
 fn create(path: &Path, key: &ClusterKey) -> Result<(), Failure> {
@@ -105,13 +100,7 @@ fn create(path: &Path, key: &ClusterKey) -> Result<(), Failure> {
 /// # Errors
 /// A usage error if the file exists.
 pub fn new(args: &NewArgs, out: &mut Out) -> Result<(), Failure> {
-    let mut secret = [0; 32];
-    getrandom::fill(&mut secret).map_err(|error| {
-        Failure::failed(format!(
-            "cannot get random numbers from the system: {error}"
-        ))
-    })?;
-    let key = ClusterKey::new(0, secret);
+    let key = ClusterKey::new(0, random()?);
     create(&args.file, &key)?;
     Ok(report(&args.file, &key, args.json, out)?)
 }
@@ -128,9 +117,7 @@ pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
         |it: &StoredKeyring| !it.revoked.is_empty() && key.epoch() < it.keyring.current.epoch();
     if stored.as_ref().is_some_and(may_be_ended) {
         note("if a revoked board has this key, whoever has that board gets full access again");
-        if io::stdin().is_terminal() && io::stderr().is_terminal() {
-            crate::remove::ask("Import it anyway?")?;
-        }
+        crate::remove::ask_on_terminal("Import it anyway?")?;
     }
     let path = data.join("cluster.key");
     key_import::import(&data, &key).map_err(|error| {

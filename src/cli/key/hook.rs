@@ -78,20 +78,15 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         hook.json["url"] = json!(url);
         (url, hook.json)
     };
-    Ok(match args.client.json {
-        true => writeln!(out, "{result}"),
-        false => writeln!(out, "{text}"),
-    }?)
+    Ok(out.report(args.client.json, result, &text)?)
 }
 
 /// Returns the parameters of `create_hook`.
 fn definition(name: &str, args: &Args) -> Value {
     let mut params = json!({"name": name});
     let targets = [&args.count, &args.put, &args.prefix, &args.method];
-    for (member, target) in ["count", "key", "prefix", "method"]
-        .into_iter()
-        .zip(targets)
-    {
+    let members = ["count", "key", "prefix", "method"];
+    for (member, target) in members.into_iter().zip(targets) {
         if let Some(target) = target {
             params[member] = json!(target);
         }
@@ -103,22 +98,18 @@ fn list(all: &Parsed<Credentials>, json: bool, out: &mut Out) -> Result<(), Fail
     if json {
         return Ok(writeln!(out, "{}", json!({"hooks": all.json["hooks"]}))?);
     }
-    let mut rows = vec![vec!["NAME".to_owned(), "ACTION".to_owned()]];
-    for hook in &all.typed.hooks {
+    if all.typed.hooks.is_empty() {
+        note("there are no webhooks; see `roundel key hook --help`");
+        return Ok(());
+    }
+    let rows = all.typed.hooks.iter().map(|hook| {
         let targets = [&hook.count, &hook.key, &hook.prefix, &hook.method];
         let verbs = ["counts in", "writes", "writes below", "calls"];
         let action = std::iter::zip(verbs, targets)
             .find_map(|(verb, target)| Some(format!("{verb} {}", target.as_ref()?)));
-        rows.push(vec![
-            escaped(&hook.name),
-            escaped(&action.unwrap_or_default()),
-        ]);
-    }
-    if rows.len() == 1 {
-        note("there are no webhooks; see `roundel key hook --help`");
-        return Ok(());
-    }
-    write!(out, "{}", table(&rows, out.paint))?;
+        vec![escaped(&hook.name), escaped(&action.unwrap_or_default())]
+    });
+    write!(out, "{}", table(&["NAME", "ACTION"], rows, out.paint))?;
     for hook in all.typed.exposed.iter().filter(|it| it.kind == "hook") {
         let name = escaped(&hook.name);
         let keep = format!("roundel key exposed --keep hook/{name}");

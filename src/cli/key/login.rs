@@ -77,14 +77,9 @@ pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
         }
     };
     login.connect(&login.boards).await?;
-    Ok(match args.client.json {
-        true => writeln!(
-            out,
-            "{}",
-            json!({"file": path.to_string_lossy(), "name": login.name})
-        ),
-        false => writeln!(out, "logged in; stored in {}", path.display()),
-    }?)
+    let result = json!({"file": path.to_string_lossy(), "name": login.name});
+    let text = format!("logged in; stored in {}", path.display());
+    Ok(out.report(args.client.json, result, &text)?)
 }
 
 /// Replaces the stored login, and revokes the token of the earlier one.

@@ -41,11 +41,8 @@ pub(super) async fn join(args: &JoinArgs, out: &mut Out) -> Result<(), Failure> 
         crate::remove::ask(&format!("Let the board at {address} join another ring?"))?;
     }
     let result = board.call("ask_to_join", &json!({})).await?;
-    let text = match args.client.json {
-        true => result.get(),
-        false => "accept the board on the other ring's web page, or with `roundel key accept`",
-    };
-    Ok(writeln!(out, "{text}")?)
+    let text = "accept the board on the other ring's web page, or with `roundel key accept`";
+    Ok(out.report(args.client.json, result, text)?)
 }
 
 /// Ends the report of the other rings that are on the LAN now, or starts it again.

@@ -1,7 +1,6 @@
 //! `roundel key owner-code`: prints the code with which the owner claims the web page or resets a
 //! forgotten password. A board only reveals it to clients on its own machine.
 
-use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -64,13 +63,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     match serde_json::from_slice::<CodeReply>(&reply) {
         Ok(CodeReply {
             code: Some(code), ..
-        }) => {
-            match args.json {
-                true => writeln!(out, "{}", json!({ "code": code }))?,
-                false => writeln!(out, "{code}")?,
-            }
-            Ok(())
-        }
+        }) => Ok(out.report(args.json, json!({"code": code}), &code)?),
         Ok(CodeReply {
             error: Some(error), ..
         }) => Err(Failure::new(

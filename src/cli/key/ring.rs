@@ -1,7 +1,7 @@
 //! `roundel key show`, `rotate`, `revoke`, `accept` and `confirm`: query and change the cluster key
 //! through a board.
 
-use std::io::{IsTerminal, Write, stderr, stdin};
+use std::io::Write;
 use std::time::Duration;
 
 use serde_json::value::RawValue;
@@ -15,6 +15,7 @@ use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::nodes;
 use crate::output::out::{Out, escaped, format_ms, note};
+use crate::remove::ask_on_terminal;
 use roundel_base::health::cost_of_accepting;
 use roundel_base::text::counted;
 use roundel_runtime::tls::Pin;
@@ -154,9 +155,7 @@ impl KeyRequest<'_> {
                 let mut named = all.filter(|it| ids.contains(&it.id));
                 if let Some(stops) = named.find_map(|it| it.stops.as_ref()) {
                     note(&escaped(&cost_of_accepting(stops)));
-                    if stdin().is_terminal() && stderr().is_terminal() {
-                        crate::remove::ask("Keep this ring, and accept the other?")?;
-                    }
+                    ask_on_terminal("Keep this ring, and accept the other?")?;
                 }
                 ids
             }
@@ -276,10 +275,7 @@ async fn warn_if_waiting(board: &mut rpc::Client) -> Result<(), Failure> {
         "this board is waiting to join another ring, and stops waiting once it is confirmed; if \
          that ring is yours, run `roundel key accept` there instead",
     );
-    match stdin().is_terminal() && stderr().is_terminal() {
-        true => crate::remove::ask("Make it a separate ring?"),
-        false => Ok(()),
-    }
+    ask_on_terminal("Make it a separate ring?")
 }
 
 /// Prints the result of a key method, as JSON or as text.

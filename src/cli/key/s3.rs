@@ -210,19 +210,18 @@ async fn list(client: &mut Client, json: bool, out: &mut Out) -> Result<(), Fail
     }
     let S3Keys { keys } = client.parse(&result)?;
     let header = ["ACCESS KEY", "SCOPE", "BUCKET", "NAME"];
-    let mut rows = vec![header.map(str::to_owned).to_vec()];
-    for key in &keys {
+    let rows = keys.iter().map(|key| {
         let bucket = key.bucket.as_deref().unwrap_or("(all)");
         let name = key.name.as_deref().unwrap_or_default();
         let cells = [key.access_key.as_str(), &key.scope, bucket, name];
-        rows.push(cells.map(escaped).to_vec());
-    }
-    if rows.len() == 1 {
+        cells.map(escaped).to_vec()
+    });
+    if keys.is_empty() {
         note("there are no S3 keys; create one with `roundel key s3`");
         return Ok(());
     }
     let comment = if out.is_terminal { "" } else { "# " };
-    for line in table(&rows, out.paint).lines() {
+    for line in table(&header, rows, out.paint).lines() {
         writeln!(out, "{comment}{line}")?;
     }
     for key in keys.iter().filter(|it| it.exposed) {

@@ -1,9 +1,8 @@
 //! `roundel key token`: derives a token from the cluster key, without contacting a board, or
 //! manages the named tokens that the ring lists.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -13,8 +12,7 @@ use crate::client::rpc::Parsed;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note, table};
-use crate::path::default_data_dir;
-use crate::span;
+use crate::{span, system};
 use roundel_base::access::Scope;
 use roundel_base::time::UNSET_BELOW_MS;
 use roundel_base::time::WallTime;
@@ -77,13 +75,9 @@ pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure>
         (format!("revoked {}", escaped(name)), result)
     } else if args.list {
         let all: Parsed<Credentials> = client.fetch("get_credentials").await?;
-        let header = ["NAME", "SCOPE", "PREFIX", "BUCKET", "EXPIRES"]
-            .map(String::from)
-            .to_vec();
-        let rows = all.typed.tokens.iter().map(row_of);
-        let rows = Vec::from_iter(std::iter::once(header).chain(rows));
-        let result = json!({"tokens": all.json["tokens"]});
-        (table(&rows, out.paint), result)
+        let header = ["NAME", "SCOPE", "PREFIX", "BUCKET", "EXPIRES"];
+        let text = table(&header, all.typed.tokens.iter().map(row_of), out.paint);
+        (text, json!({"tokens": all.json["tokens"]}))
     } else {
         let mut params = json!({"name": args.name, "scope": args.scope});
         if let Expiry::After(time) = args.expires {
@@ -100,10 +94,7 @@ pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure>
         note_expiry(args, &issued.typed.token);
         (escaped(&issued.typed.token), issued.json)
     };
-    Ok(match args.client.json {
-        true => writeln!(out, "{result}"),
-        false => writeln!(out, "{}", text.trim_end()),
-    }?)
+    Ok(out.report(args.client.json, result, text.trim_end())?)
 }
 
 fn note_expiry(args: &Args, token: &str) {
@@ -151,13 +142,7 @@ fn parse_expiry(text: &str) -> Result<Expiry, String> {
 pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let key = match &args.client.key_file {
         Some(path) => key(path)?,
-        None => key_from_data_dir(
-            &args
-                .data
-                .clone()
-                .or_else(default_data_dir)
-                .unwrap_or_default(),
-        )?,
+        None => key_from_data_dir(&super::file::directory(&args.data))?,
     };
     let scope = args
         .scope
@@ -168,22 +153,10 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Expiry::Never => None,
         Expiry::After(time) => Some((now()? + time).as_secs()),
     };
-    let mut id = [0; 8];
-    getrandom::fill(&mut id).map_err(|error| {
-        Failure::failed(format!(
-            "cannot get random numbers from the system: {error}"
-        ))
-    })?;
-    let token = Token::new(&key, id, scope, expires).to_text();
+    let token = Token::new(&key, system::random()?, scope, expires).to_text();
     note_expiry(args, &token);
-    match args.client.json {
-        true => {
-            let all = json!({"token": token, "scope": scope.as_str(), "expires": expires});
-            writeln!(out, "{all}")?;
-        }
-        false => writeln!(out, "{token}")?,
-    }
-    Ok(())
+    let all = json!({"token": token, "scope": scope.as_str(), "expires": expires});
+    Ok(out.report(args.client.json, all, &token)?)
 }
 
 /// Reads the cluster key that the board in `data` signs with, or the one that it will import.
@@ -204,9 +177,7 @@ fn key_from_data_dir(data: &Path) -> Result<ClusterKey, Failure> {
 
 /// Returns the time since the Unix epoch.
 fn now() -> Result<Duration, Failure> {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let now = system::now();
     match now.as_millis() < u128::from(UNSET_BELOW_MS) {
         false => Ok(now),
         true => Err(Failure::usage(

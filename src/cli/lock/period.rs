@@ -8,7 +8,7 @@
 //! clock readings of the device that wrote it, and that device ignores it once they are old enough.
 
 use std::fs;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -17,7 +17,7 @@ use crate::client::fleet::Fleet;
 use crate::client::item::Found;
 use crate::failure::{Failure, Kind};
 use crate::output::out::escaped;
-use crate::span;
+use crate::{span, system};
 use roundel_base::id::Id;
 use roundel_base::strong::LOCKS;
 
@@ -170,10 +170,9 @@ impl Clocks {
             .split(' ')
             .next()
             .and_then(|it| it.parse::<f64>().ok());
-        let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         Clocks {
             device: uptime_s.and_then(|_| identity("/etc/machine-id")),
-            wall_ms: wall.as_millis() as u64,
+            wall_ms: system::now().as_millis() as u64,
             boot: uptime_s.and_then(|_| identity("/proc/sys/kernel/random/boot_id")),
             uptime_ms: (uptime_s.unwrap_or(0.0) * 1_000.0) as u64,
         }

@@ -71,8 +71,8 @@ impl Options {
             out.flush()?;
             note(
                 "only boards with an SD card image take that address themselves. Lead it to a \
-                     board with DNS or keepalived (docs/operating/when-a-board-fails.md), or \
-                     programs get an address that does not answer; `--address none` removes it",
+                 board with DNS or keepalived (docs/operating/when-a-board-fails.md), or \
+                 programs get an address that does not answer; `--address none` removes it",
             );
         }
         Ok(true)

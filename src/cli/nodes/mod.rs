@@ -190,8 +190,7 @@ fn format_table(nodes: &[Member], this: &str, paint: Paint) -> String {
     let header = [
         "#", "", "NAME", "ID", "ADDRESS", "STATE", "SINCE", "VERSION",
     ];
-    let mut rows = vec![header.map(str::to_owned).to_vec()];
-    rows.extend(nodes.iter().enumerate().map(|(index, member)| {
+    let rows = nodes.iter().enumerate().map(|(index, member)| {
         let state = match member.alive && !member.suspect && is_diskless(member) {
             true => paint.bad(&describe_state(member)),
             false => describe_state(member),
@@ -204,15 +203,10 @@ fn format_table(nodes: &[Member], this: &str, paint: Paint) -> String {
             roster::address(&member.node).unwrap_or_else(|| "unknown".to_owned()),
             state,
             format_ms(member.for_ms),
-            member
-                .node
-                .version
-                .as_deref()
-                .map(escaped)
-                .unwrap_or_default(),
+            escaped(member.node.version.as_deref().unwrap_or_default()),
         ]
-    }));
-    table(&rows, paint)
+    });
+    table(&header, rows, paint)
 }
 
 /// The next step to suggest when no board of the ring has the given name.

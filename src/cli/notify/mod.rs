@@ -200,12 +200,8 @@ async fn test(
 }
 
 fn describe(all: &Notifications, out: &Out) -> String {
-    let mut lines = vec![
-        ["NAME", "SERVICE", "HOST", "AFTER", "LAST DELIVERY"]
-            .map(String::from)
-            .to_vec(),
-    ];
-    for target in &all.targets {
+    let header = ["NAME", "SERVICE", "HOST", "AFTER", "LAST DELIVERY"];
+    let rows = all.targets.iter().map(|target| {
         let delivery = match (&target.error, target.delivered_ms) {
             (Some(error), _) => format!("failed: {}", escaped(error)),
             (None, Some(ms)) => format!("{} UTC", WallTime(ms)),
@@ -214,12 +210,12 @@ fn describe(all: &Notifications, out: &Out) -> String {
         let (name, service) = (escaped(&target.name), escaped(&target.service));
         let host = escaped(target.host.as_deref().unwrap_or_default());
         let after = format_s(target.after_s);
-        lines.push(vec![name, service, host, after, delivery]);
-    }
+        vec![name, service, host, after, delivery]
+    });
     let mut text = String::new();
-    match lines.len() {
-        1 => note(&format!("there are no targets; {ADD_ONE}")),
-        _ => text = table(&lines, out.paint).trim_end().to_owned() + "\n",
+    match all.targets.len() {
+        0 => note(&format!("there are no targets; {ADD_ONE}")),
+        _ => text = table(&header, rows, out.paint).trim_end().to_owned() + "\n",
     }
     for target in all.targets.iter().filter(|it| it.exposed) {
         let name = escaped(&target.name);

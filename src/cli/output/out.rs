@@ -3,6 +3,7 @@
 //! Control characters in text from the network are escaped, so that a key or a name cannot move the
 //! cursor or change the terminal's colours.
 
+use std::fmt::Display;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
 pub(crate) use roundel_base::text::counted;
@@ -61,9 +62,20 @@ impl Out {
             .filter(|columns| WIDTHS.contains(columns))
             .unwrap_or(WIDTH_DEFAULT)
     }
-}
 
-impl Out {
+    /// Prints one line: `json` with `--json`, and otherwise `text`.
+    pub(crate) fn report(
+        &mut self,
+        is_json: bool,
+        json: impl Display,
+        text: &str,
+    ) -> io::Result<()> {
+        match is_json {
+            true => writeln!(self, "{json}"),
+            false => writeln!(self, "{text}"),
+        }
+    }
+
     /// Writes bytes unescaped, even to a terminal, for a user who has requested raw output.
     ///
     /// # Errors
@@ -237,9 +249,10 @@ pub fn format_ms(ms: u64) -> String {
     }
 }
 
-/// Formats rows as a table. Columns are as wide as their widest cell and two spaces apart. The
-/// first row is the header.
-pub fn table(rows: &[Vec<String>], paint: Paint) -> String {
+/// Formats rows as a table. Columns are as wide as their widest cell and two spaces apart.
+pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>, paint: Paint) -> String {
+    let header = header.iter().map(ToString::to_string).collect();
+    let rows = Vec::from_iter(std::iter::once(header).chain(rows));
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         rows.iter()
@@ -296,9 +309,9 @@ mod tests {
 
     #[test]
     fn columns_line_up() {
-        let rows = [vec!["a", "name"], vec!["long", "x"]]
-            .map(|row| row.into_iter().map(str::to_owned).collect::<Vec<String>>());
-        assert_eq!(table(&rows, Paint::PLAIN), "a     name\nlong  x\n");
+        let rows = [vec!["long".to_owned(), "x".to_owned()]];
+        let text = table(&["a", "name"], rows, Paint::PLAIN);
+        assert_eq!(text, "a     name\nlong  x\n");
     }
 
     #[test]

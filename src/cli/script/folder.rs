@@ -79,16 +79,11 @@ pub(super) async fn pull(
             ));
         }
     }
-    let location = directory.display();
-    match args.json {
-        true => writeln!(out, "{}", json!({"methods": count, "others": others}))?,
-        false => writeln!(
-            out,
-            "wrote {} and {} to {location}",
-            counted(count, "method"),
-            counted(others, "other definition")
-        )?,
-    }
+    let result = json!({"methods": count, "others": others});
+    let methods = counted(count, "method");
+    let others = counted(others, "other definition");
+    let text = format!("wrote {methods} and {others} to {}", directory.display());
+    out.report(args.json, result, &text)?;
     match skipped.len() {
         0 => Ok(()),
         files => Err(replace::not_replaced(&counted(files, "file"))),

@@ -271,14 +271,6 @@ fn warn(diff: &ProgramDiff) {
     }
 }
 
-fn print_result(json: bool, result: &RawValue, words: &str, out: &mut Out) -> Result<(), Failure> {
-    match json {
-        true => writeln!(out, "{}", result.get())?,
-        false => writeln!(out, "{words}")?,
-    }
-    Ok(())
-}
-
 fn not_defined(name: &str) -> Failure {
     Failure::new(
         Kind::NotFound,
@@ -295,12 +287,7 @@ async fn remove(name: &str, args: &ClientArgs, out: &mut Out) -> Result<(), Fail
     let result = client
         .call(row.kind.remove_method(), &json!({ "name": name }))
         .await?;
-    print_result(
-        args.json,
-        &result,
-        &format!("removed {}", escaped(name)),
-        out,
-    )
+    Ok(out.report(args.json, result, &format!("removed {}", escaped(name)))?)
 }
 
 async fn show(name: &str, args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
@@ -330,9 +317,7 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
         return Ok(writeln!(out, "{}", program.as_json())?);
     }
     let records = log::Records::fetch(&mut client, &json!({"last": true})).await?;
-    let header = ["NAME", "KIND", "RUNS", "LAST RUN", "NEXT"]
-        .map(str::to_owned)
-        .to_vec();
+    let header = ["NAME", "KIND", "RUNS", "LAST RUN", "NEXT"];
     let rows = program.rows().map(|row: Row<'_>| {
         vec![
             escaped(row.name),
@@ -342,13 +327,12 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
             row.next_firing(),
         ]
     });
-    let rows: Vec<_> = std::iter::once(header).chain(rows).collect();
-    match rows.len() {
-        1 => writeln!(
+    match program.rows().next() {
+        None => writeln!(
             out,
             "nothing is defined yet; add a method with `roundel script set NAME FILE`"
         )?,
-        _ => write!(out, "{}", table(&rows, out.paint))?,
+        _ => write!(out, "{}", table(&header, rows, out.paint))?,
     }
     for text in program.remarks().into_iter().chain(records.missing) {
         writeln!(out, "{text}")?;
@@ -376,7 +360,7 @@ async fn pause(args: &Pause, paused: bool, out: &mut Out) -> Result<(), Failure>
         Some(name) => format!("{done} {}", escaped(name)),
         None => format!("{done} {}", counted(count, "definition")),
     };
-    print_result(args.client.json, &result, &words, out)
+    Ok(out.report(args.client.json, result, &words)?)
 }
 
 async fn test(

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 
 use super::program::Program;
-use super::{print_result, read};
+use super::read;
 use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::Failure;
@@ -71,5 +71,5 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         true => format!("defined {name}; it is paused until `roundel script resume {name}`"),
         false => format!("defined {name}"),
     };
-    print_result(args.client.json, &result, &message, out)
+    Ok(out.report(args.client.json, result, &message)?)
 }

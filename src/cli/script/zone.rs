@@ -1,7 +1,5 @@
 //! `roundel script zone`: shows or sets the time zone that `Date` uses on every board.
 
-use std::io::Write;
-
 use serde_json::json;
 
 use super::program::Program;
@@ -33,13 +31,7 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         }
         None => Program::fetch(&mut client).await?.zone().map(str::to_owned),
     };
-    match zone {
-        _ if args.client.json => writeln!(out, "{}", json!({ "zone": zone }))?,
-        Some(zone) => writeln!(out, "{}", escaped(&zone))?,
-        None => writeln!(
-            out,
-            "no time zone is set; Date uses each board's system time zone"
-        )?,
-    }
-    Ok(())
+    let unset = "no time zone is set; Date uses each board's system time zone";
+    let text = escaped(zone.as_deref().unwrap_or(unset));
+    Ok(out.report(args.client.json, json!({ "zone": zone }), &text)?)
 }

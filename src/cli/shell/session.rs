@@ -280,18 +280,12 @@ impl Session {
         let at = target::resolve(&at.ok_or_else(|| no_such_board(query))?).await?;
         let mut client = target::client(&self.args, at)?;
         let current = client.node_state().await?.node;
-        let line = match self.args.json {
-            true => json!({"name": current.name, "id": current.hash, "cluster": current.cluster,
-                "address": at})
-            .to_string(),
-            false => format!(
-                "using {} ({}) of cluster {} at http://{at}",
-                escaped(&label(&current)),
-                short(&current.hash),
-                escaped(&current.cluster)
-            ),
-        };
-        writeln!(out, "{line}")?;
+        let result = json!({"name": current.name, "id": current.hash, "cluster": current.cluster,
+            "address": at});
+        let (name, id) = (escaped(&label(&current)), short(&current.hash));
+        let cluster = escaped(&current.cluster);
+        let text = format!("using {name} ({id}) of cluster {cluster} at http://{at}");
+        out.report(self.args.json, result, &text)?;
         (self.client, self.current) = (Some(client), Some(current));
         self.refresh().await
     }
@@ -335,7 +329,7 @@ impl Session {
 
     fn show(&self, wanted: impl Fn(&KnownBoard) -> bool, out: &mut Out) -> Result<(), Failure> {
         let header = ["", "NAME", "ID", "ADDRESS", "CLUSTER", "STATE"];
-        let mut rows = vec![header.map(str::to_owned).to_vec()];
+        let mut rows = Vec::new();
         for known in self.boards.all().iter().filter(|known| wanted(known)) {
             let current = self
                 .current
@@ -350,7 +344,7 @@ impl Session {
                 escaped(&known.state),
             ]);
         }
-        Ok(write!(out, "{}", table(&rows, out.paint))?)
+        Ok(write!(out, "{}", table(&header, rows, out.paint))?)
     }
 
     async fn run_verb(&mut self, words: &[Word], out: &mut Out) -> Result<(), Failure> {
@@ -415,18 +409,13 @@ impl Session {
         let text = match about {
             None => HELP.to_owned(),
             Some("methods") => {
-                let rows: Vec<Vec<String>> = std::iter::once(["METHOD", "DESCRIPTION"])
-                    .chain(self.methods.methods().iter().map(|it| [it.name, it.doc]))
-                    .map(|row| row.map(str::to_owned).to_vec())
-                    .collect();
-                table(
-                    &rows,
-                    if self.args.json {
-                        Paint::PLAIN
-                    } else {
-                        out.paint
-                    },
-                )
+                let methods = self.methods.methods().iter();
+                let rows = methods.map(|it| vec![it.name.to_owned(), it.doc.to_owned()]);
+                let paint = match self.args.json {
+                    true => Paint::PLAIN,
+                    false => out.paint,
+                };
+                table(&["METHOD", "DESCRIPTION"], rows, paint)
             }
             Some(name) => match self.methods.find_spelt(name) {
                 Some(method) => describe_method(method) + "\n",

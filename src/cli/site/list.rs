@@ -1,7 +1,6 @@
 //! `roundel site list`: each site's link and settings, and the copies in both directions.
 
 use std::io::{self, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
@@ -10,6 +9,7 @@ use super::{EVERYTHING, GET_SITES, failure_of, sites};
 use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::output::out::{Out, Paint, counted, escaped, format_bytes, format_ms, note};
+use crate::system;
 use roundel_site::result::{CopyRow, PartRow, SiteDetails, SiteRow};
 
 /// Prints the sites.
@@ -336,8 +336,7 @@ fn detail(text: &str, out: &mut Out) -> io::Result<()> {
 
 /// Formats the age of a time in milliseconds since 1970.
 fn age_of(time_ms: u64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    ago((now.unwrap_or_default().as_secs()).saturating_sub(time_ms / 1_000))
+    ago(system::now().as_secs().saturating_sub(time_ms / 1_000))
 }
 
 /// Formats the age of an event: "2 h 0 min ago".

@@ -140,10 +140,7 @@ pub(crate) fn report(
     client: &ClientArgs,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    match client.json {
-        true => writeln!(out, "{result}")?,
-        false => writeln!(out, "{}", escaped(text))?,
-    }
+    out.report(client.json, result, &escaped(text))?;
     // Notes about the next step follow on standard error.
     Ok(out.flush()?)
 }

@@ -51,7 +51,7 @@ pub(super) fn describe_encryption(encryption: &Encryption, site: &str) -> String
     match (&encryption.readable[..], next) {
         ([], Some(next)) => next,
         ([], None) if encryption.is_locked => "the copy is encrypted; a restore needs the earlier \
-                                         ring's recovery sheet or password"
+                                               ring's recovery sheet or password"
             .to_owned(),
         ([], None) => format!("the copy is encrypted, so {site} cannot read it"),
         (parts, next) => format!(

@@ -7,7 +7,7 @@ use roundel_service::backup::list::{Row, State};
 /// Returns one line for each backup.
 pub(super) fn lines(backups: &[Row], now_ms: u64, paint: Paint) -> Vec<String> {
     let names = std::iter::once("Backups").chain(std::iter::repeat(""));
-    let line = |(name, it): (&str, &Row)| format!("{name:<15} {}", describe(it, now_ms, paint));
+    let line = |(name, it): (&str, &Row)| super::row(name, &describe(it, now_ms, paint));
     names.zip(backups).map(line).collect()
 }
 

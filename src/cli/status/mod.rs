@@ -99,7 +99,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     // Only an administrator may read the state of the join code.
     let keys: KeyState = client.fetch("get_key_state").await.unwrap_or_default();
     if let Some(code) = &keys.code {
-        writeln!(out, "{:<15} {}", "Join code", describe_code(code))?;
+        writeln!(out, "{}", row("Join code", &describe_code(code)))?;
     }
     Ok(())
 }
@@ -120,7 +120,12 @@ async fn age_line(client: &mut Client, paint: Paint) -> Option<String> {
     } else {
         age
     };
-    Some(format!("{:<15} {age}", "Age"))
+    Some(row("Age", &age))
+}
+
+/// Formats one line, with its value in the second column.
+fn row(name: &str, value: &str) -> String {
+    format!("{name:<15} {value}")
 }
 
 /// Breaks a line between words, and continues it below its value.
@@ -174,10 +179,7 @@ fn file_lines(files: &FileSpace, evidence: &Evidence, paint: Paint) -> Vec<Strin
             Severity::Warning => paint.warn(&text),
             Severity::Problem => paint.bad(&text),
         };
-        lines.push(format!(
-            "{:<15} {text}",
-            if index == 0 { "Files" } else { "" }
-        ));
+        lines.push(row(if index == 0 { "Files" } else { "" }, &text));
     }
     lines
 }
@@ -204,31 +206,23 @@ fn status_lines(
         format_ms(stats.uptime_ms),
         at.map(|at| format!(", at http://{at}")).unwrap_or_default(),
     )];
-    lines.push(format!(
-        "{:<15} {}",
-        "Ring",
-        ring(node, cluster, evidence, paint)
-    ));
+    lines.push(row("Ring", &ring(node, cluster, evidence, paint)));
     // A board outside a ring has only the figures from before it left.
     let is_member = node.state != "stop";
     let replicas = match is_member {
         true => replicated(cluster, stats, files, paint),
         false => paint.warn("not known: this board is in no ring"),
     };
-    lines.push(format!("{:<15} {replicas}", "Replicated"));
-    lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
+    lines.push(row("Replicated", &replicas));
+    lines.push(row("Safe to unplug", &unplug(stats, paint)));
     if is_member {
         lines.extend(file_lines(files, evidence, paint));
-        let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-        lines.extend(backup::lines(
-            &evidence.backups,
-            since_1970.as_millis() as u64,
-            paint,
-        ));
-        lines.extend(strong(cluster, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
+        let now_ms = crate::system::now().as_millis() as u64;
+        lines.extend(backup::lines(&evidence.backups, now_ms, paint));
+        lines.extend(strong(cluster, paint).map(|text| row("Strong keys", &text)));
     }
-    lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
-    lines.extend(image(state, paint).map(|(name, text)| format!("{name:<15} {text}")));
+    lines.push(row("Fingerprint", &format!("{} (board id)", node.hash)));
+    lines.extend(image(state, paint).map(|(name, text)| row(name, &text)));
     // The alert has a subject if this board waits. The node state may not say so yet.
     let waiting = evidence.alert("board_waiting");
     if state.waiting_to_join || waiting.is_some_and(|alert| alert.subject.is_string()) {
@@ -236,20 +230,19 @@ fn status_lines(
             "closed" => "closed: only published keys can be read while this board waits",
             _ => "provisional: anyone on this LAN can read and write keys while this board waits",
         };
-        lines.push(format!("{:<15} {}", "Access", paint.warn(text)));
+        lines.push(row("Access", &paint.warn(text)));
     } else {
         let release = node.version.as_deref().unwrap_or_default();
-        lines
-            .extend(access(cluster, release, paint).map(|text| format!("{:<15} {text}", "Access")));
-        lines.extend(pairing(state, paint).map(|text| format!("{:<15} {text}", "Pairing")));
+        lines.extend(access(cluster, release, paint).map(|text| row("Access", &text)));
+        lines.extend(pairing(state, paint).map(|text| row("Pairing", &text)));
     }
-    lines.extend(store(state, stats, paint).map(|text| format!("{:<15} {text}", "Store")));
+    lines.extend(store(state, stats, paint).map(|text| row("Store", &text)));
     let verified = evidence.verified.iter().map(|it| ("Verified", it));
     let data = verified.chain(evidence.kept.iter().map(|it| ("Kept", it)));
-    lines.extend(data.map(|(name, text)| format!("{name:<15} {text}")));
+    lines.extend(data.map(|(name, text)| row(name, text)));
     if !state.clock_set {
         let text = "not set since power-on, so tokens with an expiry date are rejected";
-        lines.push(format!("{:<15} {}", "Clock", paint.warn(text)));
+        lines.push(row("Clock", &paint.warn(text)));
     }
     lines.extend(problem_lines(&stats.problems, evidence.alerts(), paint));
     lines
@@ -277,11 +270,8 @@ fn problem_lines(texts: &[String], alerts: &[AlertView], paint: Paint) -> Vec<St
         values.push(paint.good("none"));
     }
     let names = std::iter::once("Problems").chain(std::iter::repeat(""));
-    Vec::from_iter(
-        names
-            .zip(values)
-            .map(|(name, value)| format!("{name:<15} {}", value.trim_end())),
-    )
+    let rows = names.zip(values).map(|(name, it)| row(name, it.trim_end()));
+    rows.collect()
 }
 
 /// Describes the store's state and location. `None` if it is open, and its location unknown.
@@ -425,38 +415,25 @@ fn ring(node: &Node, cluster: &Cluster, evidence: &Evidence, paint: Paint) -> St
         );
         return paint.warn(&text);
     }
-    let boards = if nodes.len() == 1 { "board" } else { "boards" };
+    let boards = counted(nodes.len(), "board");
     let near = match roster::caveat(cluster) {
         Some(_) => " (ring mode partial: only this board and its neighbours are counted)",
         None => "",
     };
-    let all = format!(
-        "{} {boards} of cluster {}{near}",
-        nodes.len(),
-        escaped(&node.cluster)
-    );
-    match (offline.is_empty(), cluster.settled) {
+    let all = format!("{boards} of cluster {}{near}", escaped(&node.cluster));
+    let warning = match (offline.is_empty(), cluster.settled) {
         (true, _) if evidence.alert("board_waiting").is_some() => {
-            format!("{all}; {}", paint.warn("a board is waiting to be accepted"))
+            "a board is waiting to be accepted".to_owned()
         }
-        (false, _) => format!(
-            "{all}; {}",
-            paint.warn(&format!("offline: {}", offline.join(", ")))
-        ),
-        (true, false) => format!("{all}, all present; boards are joining or leaving"),
-        (true, true) if evidence.alert("other_ring").is_some() => {
-            format!("{all}; {}", paint.warn("another ring has the same name"))
+        (false, _) => format!("offline: {}", offline.join(", ")),
+        (true, false) => return format!("{all}, all present; boards are joining or leaving"),
+        _ if evidence.alert("other_ring").is_some() => "another ring has the same name".to_owned(),
+        _ if nodes.len() == 1 => {
+            format!("if another should have joined, run `roundel doctor`{key}")
         }
-        (true, true) if nodes.len() == 1 => {
-            format!(
-                "{all}; {}",
-                paint.warn(&format!(
-                    "if another should have joined, run `roundel doctor`{key}"
-                ))
-            )
-        }
-        (true, true) => format!("{all}, all present"),
-    }
+        _ => return format!("{all}, all present"),
+    };
+    format!("{all}; {}", paint.warn(&warning))
 }
 
 fn unplug(stats: &NodeStats, paint: Paint) -> String {

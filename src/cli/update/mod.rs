@@ -78,12 +78,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             Failure::new(Kind::Failed, error.to_string(), next)
         })?;
         let version = update.version.to_string();
-        let line = match args.client.json {
-            true => json!({"version": version, "model": update.board, "commit": update.commit})
-                .to_string(),
-            false => version,
-        };
-        return Ok(writeln!(out, "{line}")?);
+        let result = json!({"version": version, "model": update.board, "commit": update.commit});
+        return Ok(out.report(args.client.json, result, &version)?);
     }
     let file = UpdateFile::open(&args.file)?;
     let mut client = target::connect(&args.client).await?;
@@ -159,15 +155,9 @@ async fn update_or_skip(
         Err(why) => return Ok(Err(why)),
     };
     if image.commit == file.commit && !image.trial {
-        let (name, commit) = (escaped(&roster::label(node)), &image.commit);
-        match args.client.json {
-            true => writeln!(
-                out,
-                "{}",
-                json!({"board": address, "id": node.hash, "up_to_date": true})
-            )?,
-            false => writeln!(out, "{name} already runs {}", escaped(commit))?,
-        }
+        let result = json!({"board": address, "id": node.hash, "up_to_date": true});
+        let text = format!("{} already runs {}", roster::label(node), image.commit);
+        out.report(args.client.json, result, &escaped(&text))?;
         return Ok(Ok(()));
     }
     wait_until_safe(&mut client).await;
@@ -214,12 +204,9 @@ async fn update_board(
     let last = what.during(wait_for_outcome(&mut client)).await?;
     let text = |it: &Option<String>| it.as_deref().map(escaped).unwrap_or_default();
     if last.outcome == "good" {
-        let version = escaped(&last.version);
-        match args.client.json {
-            true => writeln!(out, "{}", json!({"board": address, "last_update": last}))?,
-            false => writeln!(out, "{address} was updated to {version}")?,
-        }
-        return Ok(());
+        let text = format!("{address} was updated to {}", escaped(&last.version));
+        let result = json!({"board": address, "last_update": last});
+        return Ok(out.report(args.client.json, result, &text)?);
     }
     let what = match last.outcome.as_str() {
         "back" => "was rolled back to its previous version",

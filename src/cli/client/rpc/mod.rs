@@ -93,6 +93,9 @@ impl<'a, P: ?Sized> Call<'a, P> {
 
 #[derive(Deserialize)]
 struct Envelope {
+    /// Null if the board could not parse the request.
+    #[serde(default)]
+    id: serde_json::Value,
     result: Option<Box<RawValue>>,
     error: Option<Answer>,
 }
@@ -110,14 +113,6 @@ impl Envelope {
             (None, None) => Ok(RawValue::NULL.to_owned()),
         }
     }
-}
-
-/// One response of a batch.
-#[derive(Deserialize)]
-struct BatchResponse {
-    id: u64,
-    result: Option<Box<RawValue>>,
-    error: Option<Answer>,
 }
 
 /// The optional request members that control where and how a call runs.
@@ -301,7 +296,7 @@ impl Client {
             .collect();
         let body = serde_json::to_vec(&requests).expect("our own requests are JSON");
         let (status, body) = self.post_with_timeout(Bytes::from(body)).await?;
-        let replies: Vec<BatchResponse> =
+        let replies: Vec<Envelope> =
             serde_json::from_slice(&body).map_err(|_| self.unexpected_response(status, &body))?;
         let mut results: Vec<_> = calls
             .iter()
@@ -310,12 +305,9 @@ impl Client {
             })
             .collect();
         for reply in replies {
-            let index = reply.id.checked_sub(first).map(|index| index as usize);
-            if let Some(slot) = index.and_then(|index| results.get_mut(index)) {
-                let (result, error) = (reply.result, reply.error);
-                *slot = Envelope { result, error }
-                    .result()
-                    .map_err(RpcError::Answer);
+            let index = reply.id.as_u64().and_then(|id| id.checked_sub(first));
+            if let Some(slot) = index.and_then(|index| results.get_mut(index as usize)) {
+                *slot = reply.result().map_err(RpcError::Answer);
             }
         }
         Ok(results)
