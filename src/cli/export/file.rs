@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::private;
+use crate::system::private;
 
 /// An export that is being written to a temporary file next to its destination. Dropping it removes
 /// that file.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::client::rpc::{Client, RequestBody};
 use crate::failure::{Failure, Kind};
 use crate::output::out::{escaped, note};
-use crate::secret::read_secret;
+use crate::system::secret::read_secret;
 use roundel_base::id::Id;
 use roundel_runtime::client::Tls;
 use roundel_runtime::tls::Pin;

@@ -93,7 +93,7 @@ pub(super) async fn pull(
 /// Writes texts to files. Returns the files that have other content and may not be replaced.
 async fn write_files(files: Vec<(PathBuf, &str)>, yes: bool) -> Result<Vec<PathBuf>, Failure> {
     let write = |(path, text): &(PathBuf, &str)| {
-        crate::private::write(path, text).map_err(|error| unwritable(path, &error))
+        crate::system::private::write(path, text).map_err(|error| unwritable(path, &error))
     };
     let (free, taken): (Vec<_>, Vec<_>) = files.into_iter().partition(|(path, text)| {
         yes || !path.exists() || std::fs::read(path).is_ok_and(|old| old == text.as_bytes())

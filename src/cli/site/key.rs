@@ -12,7 +12,7 @@ use crate::client::args::ClientArgs;
 use crate::client::rpc::{Client, Parsed};
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, note};
-use crate::secret::read_secret;
+use crate::system::secret::read_secret;
 use roundel_site::result::CopyKey;
 
 /// Bytes that are read of a file with a key or a password.

@@ -11,7 +11,7 @@ use crate::extract::version::{Selection, names};
 use crate::failure::{Failure, Kind};
 use crate::file::walk::shown;
 use crate::output::out::{escaped, note};
-use crate::secret::read_secret;
+use crate::system::secret::read_secret;
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::text::without_mark;
 use roundel_offsite::{CopyKey, FOLDER, KeyFiles, Name, Tag};

@@ -1,4 +1,8 @@
-//! The clock and the random numbers of this machine.
+//! What the verbs need of this machine: its clock, random numbers, private files and a prompt for
+//! secrets.
+
+pub(crate) mod private;
+pub(crate) mod secret;
 
 use std::time::{Duration, UNIX_EPOCH};
 
