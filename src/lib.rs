@@ -147,7 +147,7 @@
 //! | HTTP routes and authentication | `service/http/` |
 //! | keys over HTTP; requests to webhooks | `service/http/kv`; `service/http/webhook` |
 //! | revocable tokens, webhooks, labels | `service/program/{credential,hook,label}` |
-//! | JSON-RPC; the rows and types of methods | `service/rpc/`; `service/method/`, and each subject |
+//! | JSON-RPC; the rows and types of methods | `service/rpc/`; `service/method/` |
 //! | UPnP; the web page | `service/upnp/`; `service/web/` |
 //! | defining and running scripts | `service/program/`, `runtime/worker/`, `runtime/device/` |
 //! | listeners and connection limits | `runtime/{door,reception,http,tls,udp}` |

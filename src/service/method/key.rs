@@ -1,5 +1,6 @@
 //! The methods for the cluster key: its id and state, the admission of boards, and rotation. None
-//! of them returns the key itself. A one-time code is exchanged only over a confidential connection.
+//! of them returns the key itself. A one-time code is exchanged only over a confidential
+//! connection.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

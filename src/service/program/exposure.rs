@@ -288,7 +288,7 @@ pub struct ExposedSecret {
 
 /// The result of `keep_credential`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Kept {
+pub struct KeptSecret {
     pub kept: bool,
 }
 
@@ -297,7 +297,7 @@ async fn keep_credential(
     secrets: Secrets<'_>,
     params: OfSecret,
     context: &CallContext,
-) -> Outcome<Kept> {
+) -> Outcome<KeptSecret> {
     let id = match (params.access_key, params.target, params.secret) {
         (Some(access_key), None, None) => SecretKind::S3Key.id_of(&access_key),
         (None, Some(name), None) => SecretKind::Target.id_of(&name),
@@ -323,5 +323,5 @@ async fn keep_credential(
         .into_iter()
         .chain(secrets.change(&exposure, &record));
     secrets.0.settings().apply(changes.collect()).await?;
-    Ok(Kept { kept: true })
+    Ok(KeptSecret { kept: true })
 }

@@ -118,13 +118,10 @@ async fn undo_objects(
     let by = chosen_authors(&history, params.by.as_deref())?;
     let by = by.unwrap_or_else(|| history.authors_of(time.map_or(0, Stamp::wall_ms)));
     let is_admin = service.authorize(context.caller, Scope::Admin).is_ok();
+    let (folder, is_continued) = ((bucket, path.as_str()), after.is_some());
     let moves = match time {
         Some(_) => Arc::default(),
-        None => {
-            histories
-                .moves((bucket, &path), &history, after.is_some())
-                .await?
-        }
+        None => histories.moves(folder, &history, is_continued).await?,
     };
     let undo = Undo {
         path: &path,
@@ -138,14 +135,11 @@ async fn undo_objects(
     };
     let (done, left) = objects.undo_with_account(bucket, &undo, params.all).await?;
     if !done.written.is_empty() {
-        objects
-            .create_bucket(bucket, service.write_time_ms().await)
-            .await?;
+        let time_ms = service.write_time_ms().await;
+        objects.create_bucket(bucket, time_ms).await?;
     }
     for (name, is_removed, version) in &done.written {
-        service
-            .notify_file_triggers(name, *is_removed, *version, context.hops)
-            .await;
+        (service.notify_file_triggers(name, *is_removed, *version, context.hops)).await;
     }
     if done.next.is_none() {
         lock(&histories.state.moves).take();
