@@ -13,7 +13,6 @@ use roundel_base::site::SiteName;
 use roundel_base::time::Time;
 
 use super::record::EVIDENCE;
-use super::safety::{Rule, is_enforced};
 use super::verifier::witnesses;
 use super::voting::signed_proposal;
 use super::{Council, Ledger};
@@ -141,9 +140,7 @@ impl Council {
         if !self.window().contains(&proposal.round) || !self.tally.has_room(&signed) {
             return Ok(());
         }
-        if is_enforced(Rule::ProposerChecked) {
-            self.verify(charter, &signed)?;
-        }
+        self.verify(charter, &signed)?;
         let mut prevotes = proposal.prevotes.iter();
         ensure(prevotes.all(|certificate| {
             self.verifier

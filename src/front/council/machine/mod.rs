@@ -33,7 +33,6 @@ mod record;
 mod report;
 mod round;
 mod row;
-mod safety;
 mod snapshot;
 mod state;
 mod tally;
@@ -69,7 +68,6 @@ use roundel_base::pace::Pace;
 use roundel_base::site::SiteName;
 use roundel_base::time::Time;
 use roundel_security::identity::Signer;
-use safety::{Rule, is_enforced};
 use snapshot::Download;
 use tally::Tally;
 use verifier::{Chain, Verifier};
@@ -142,11 +140,7 @@ impl Council {
         let stale = rows
             .keys()
             .filter(|name| ledger.is_none() && *name != RECORD && *name != EVIDENCE);
-        let mut record = Record::load(rows, config.epoch);
-        record
-            .ballot
-            .lock
-            .take_if(|_| !is_enforced(Rule::LockRestored));
+        let record = Record::load(rows, config.epoch);
         let mut council = Council {
             verifier: Verifier { council, verify },
             signer: config.signer,

@@ -6,8 +6,6 @@ use bytes::Bytes;
 
 use roundel_base::id::Id;
 
-use super::safety::{Rule, is_enforced};
-
 /// An encoded message for the link of a pairing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
@@ -35,8 +33,8 @@ impl Outbox {
     /// Sends a message once all changes so far are stored.
     pub(super) fn send(&mut self, transmit: Transmit) {
         match self.changed.as_mut().or(self.writing.as_mut()) {
-            Some(held) if is_enforced(Rule::StoreBeforeSend) => held.push(transmit),
-            _ => self.send_at_once(transmit),
+            Some(held) => held.push(transmit),
+            None => self.send_at_once(transmit),
         }
     }
 

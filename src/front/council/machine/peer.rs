@@ -11,7 +11,6 @@ use roundel_base::site::SiteName;
 use roundel_base::time::Time;
 
 use super::message::{Invalid, ensure};
-use super::safety::{Rule, is_enforced};
 use super::snapshot::Upload;
 use super::{Council, Transmit};
 use crate::wire::{Certified, Hello, Message, Octets, Statement, Status};
@@ -384,7 +383,7 @@ impl Council {
         let is_needed =
             self.is_deciding() || self.peers.values().any(|peer| self.is_unsettled(peer));
         let next = self.repetition.unwrap_or((self.now + PAUSES.0, PAUSES.0));
-        self.repetition = (is_needed && is_enforced(Rule::MessagesRepeated)).then_some(next);
+        self.repetition = is_needed.then_some(next);
     }
 
     /// Returns to the shortest pause, because there is progress.

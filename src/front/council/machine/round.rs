@@ -18,7 +18,6 @@ use roundel_base::time::Time;
 
 use super::context::{Context, Height, Position, Seats, Value, proposer};
 use super::record::Ballot;
-use super::safety::{Rule, is_enforced};
 use super::verifier::witnesses;
 use crate::wire::{Certified, Kind, Signed};
 
@@ -54,10 +53,7 @@ impl Round {
             Height(ballot.height),
         );
         let quorum = ThresholdParam::TWO_F_PLUS_ONE;
-        let mut thresholds = ThresholdParams { quorum, honest };
-        if !is_enforced(Rule::TwoThirds) {
-            thresholds.quorum = ThresholdParam::F_PLUS_ONE;
-        }
+        let thresholds = ThresholdParams { quorum, honest };
         let mut round = Round {
             driver: Driver::new(Context, height, seats, Position(seat), thresholds),
             effects: VecDeque::new(),

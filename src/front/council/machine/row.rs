@@ -18,7 +18,6 @@ use roundel_base::site::SiteName;
 
 use super::ledger::Ledger;
 use super::proof::root;
-use super::safety::{Rule, is_enforced};
 use super::state::{Entries, Members, State, insert};
 use super::verifier::{Chain, Verifier};
 use crate::wire::{
@@ -151,7 +150,7 @@ impl Ledger {
         let matches = header.height >= chain.height()
             && header.next_charter == state.charter.hash()
             && state.is_possible(chain.charters.amendments.len())
-            && (header.root == root(&state.leaves()) || !is_enforced(Rule::RootChecked));
+            && header.root == root(&state.leaves());
         matches.then_some(Ledger {
             chain,
             commit,

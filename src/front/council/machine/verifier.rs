@@ -2,7 +2,6 @@
 
 use roundel_base::id::Id;
 
-use super::safety::{Rule, is_enforced};
 use crate::wire::{
     Amendment, Certificate, Charter, Charters, Header, Kind, SEATS_MAX, Seat, SignedChange,
     Statement,
@@ -13,10 +12,7 @@ pub type Verify = fn(&[u8], &[u8], &[u8]) -> bool;
 
 /// Returns the number of sites that a decision needs: more than two thirds.
 pub fn quorum(seats: usize) -> usize {
-    match is_enforced(Rule::TwoThirds) {
-        true => seats * 2 / 3 + 1,
-        false => (seats / 2).max(1),
-    }
+    seats * 2 / 3 + 1
 }
 
 /// Returns the number of sites whose votes make this one begin a height or skip to a round: more
@@ -35,10 +31,7 @@ pub(super) struct Verifier {
 impl Verifier {
     /// Returns the bytes that are signed for a statement.
     pub(super) fn bytes(&self, statement: &Statement) -> Vec<u8> {
-        match is_enforced(Rule::CouncilIdSigned) {
-            true => statement.to_bytes(self.council),
-            false => statement.to_bytes(Id::ZERO),
-        }
+        statement.to_bytes(self.council)
     }
 
     /// Returns whether the seat exists, and one of its boards has signed the statement.
@@ -79,7 +72,7 @@ impl Verifier {
         let seat = |position: u8| charter.seats.get(usize::from(position));
         block.charter == charter.hash()
             && votes.len() >= quorum(charter.seats.len())
-            && (votes.is_sorted_by(|a, b| a.seat < b.seat) || !is_enforced(Rule::SeatCountedOnce))
+            && votes.is_sorted_by(|a, b| a.seat < b.seat)
             && (votes.iter())
                 .all(|vote| self.is_signed(seat(vote.seat), &statement, &vote.signature))
     }
@@ -116,12 +109,8 @@ impl Chain {
     /// signatures are trusted.
     pub(super) fn extend(&mut self, amendment: Amendment, verifier: Option<&Verifier>) -> bool {
         let (next, block) = (self.current.amended(&amendment.seat), &amendment.block);
-        let signers = match is_enforced(Rule::CharterFromNextHeight) {
-            true => &self.current,
-            false => &next,
-        };
         let is_certified = |verifier: &Verifier| {
-            verifier.certifies(signers, Kind::Vote, block, &amendment.certificate)
+            verifier.certifies(&self.current, Kind::Vote, block, &amendment.certificate)
         };
         let follows = block.height > self.height()
             && (1..=SEATS_MAX).contains(&next.seats.len())

@@ -1,7 +1,7 @@
 //! Draws a world from a seed, and runs it: formation, faults, recovery and rest.
 //!
-//! `ROUNDEL_COUNCIL_SEEDS` sets the number of seeds. `ROUNDEL_COUNCIL_SEED` replays one, and prints
-//! each message.
+//! `ROUNDEL_COUNCIL_SEEDS`, or else `ROUNDEL_SEEDS`, sets the number of seeds.
+//! `ROUNDEL_COUNCIL_SEED` replays one, and prints each message.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,7 +11,6 @@ use roundel_base::rng::{Rng, RngExt, seeded};
 use super::key::{Key, name, seat};
 use super::liar::{LIES, Lie};
 use super::world::{Event, Faults, World};
-use crate::machine::safety::{BROKEN, Rule};
 use crate::machine::{RECORD, Rows};
 use crate::wire::{Action, Subject, VALUE_BYTES_MAX};
 
@@ -227,20 +226,15 @@ fn check_totals(world: &World) {
     }
 }
 
-/// A defect that the worlds must detect.
+/// A defect that the worlds must detect. Those of the machine are patches in `tests/mutant`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutant {
-    Without(Rule),
     /// The store does not check the version of the record.
     AnyVersion,
 }
 
 /// Runs a seed, and returns the message of its failure.
 fn run(seed: u64, mutant: Option<Mutant>, is_traced: bool) -> Option<String> {
-    BROKEN.set(match mutant {
-        Some(Mutant::Without(rule)) => Some(rule),
-        _ => None,
-    });
     let plan = Plan::draw(&mut seeded([3; 32], seed));
     let result = catch_unwind(AssertUnwindSafe(|| {
         let mut world = World::new(seed, plan.sites);
@@ -248,7 +242,6 @@ fn run(seed: u64, mutant: Option<Mutant>, is_traced: bool) -> Option<String> {
         world.is_traced = is_traced;
         plan.run(&mut world);
     }));
-    BROKEN.set(None);
     let panic = result.err()?;
     let text = panic.downcast_ref::<&str>().map(|it| (*it).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
@@ -265,7 +258,8 @@ fn is_long() -> bool {
 
 #[test]
 fn worlds_keep_the_invariants() {
-    let count = variable("ROUNDEL_COUNCIL_SEEDS").unwrap_or(if is_long() { 5_000 } else { 30 });
+    let count = variable("ROUNDEL_COUNCIL_SEEDS").or_else(|| variable("ROUNDEL_SEEDS"));
+    let count = count.unwrap_or(if is_long() { 5_000 } else { 30 });
     let replayed = variable("ROUNDEL_COUNCIL_SEED");
     let seeds = (0..count).chain(FIXED_SEEDS.into_iter().filter(|it| *it >= count));
     for seed in replayed.map_or(seeds.collect(), |it| vec![it]) {
@@ -279,28 +273,10 @@ fn worlds_keep_the_invariants() {
 }
 
 #[test]
-fn worlds_detect_each_mutant() {
-    // Each with the first seed that detects it, so that the search is short.
-    let mutants = [
-        (Mutant::Without(Rule::StoreBeforeSend), 0),
-        (Mutant::AnyVersion, 36),
-        (Mutant::Without(Rule::LockRestored), 12),
-        (Mutant::Without(Rule::TwoThirds), 0),
-        (Mutant::Without(Rule::SeatCountedOnce), 0),
-        (Mutant::Without(Rule::ProposerChecked), 3),
-        (Mutant::Without(Rule::CouncilIdSigned), 3),
-        (Mutant::Without(Rule::CharterFromNextHeight), 0),
-        (Mutant::Without(Rule::RootChecked), 2),
-        (Mutant::Without(Rule::MessagesRepeated), 6),
-    ];
-    for (mutant, known) in mutants {
-        let mut seeds = if is_long() { 0 } else { known }..2_000;
-        let found = seeds.find_map(|seed| Some((seed, run(seed, Some(mutant), false)?)));
-        let (seed, failure) = found.unwrap_or_else(|| panic!("no seed detects {mutant:?}"));
-        assert_eq!(run(seed, None, false), None, "seed {seed} fails by itself");
-        println!(
-            "{mutant:?}: seed {seed}: {}",
-            failure.lines().next().unwrap()
-        );
-    }
+fn worlds_detect_a_store_that_ignores_the_version() {
+    // The first seed that detects it, so that the search is short.
+    let mut seeds = if is_long() { 0 } else { 36 }..2_000;
+    let found = seeds.find(|seed| run(*seed, Some(Mutant::AnyVersion), false).is_some());
+    let seed = found.expect("no seed detects the mutant");
+    assert_eq!(run(seed, None, false), None, "seed {seed} fails by itself");
 }
