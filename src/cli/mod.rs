@@ -291,7 +291,7 @@ impl Verb {
             self,
             Verb::Run(_) | Verb::Lock(_) | Verb::Man(_) | Verb::Certificate(_)
         ) {
-            private::restrict_new_files();
+            system::private::restrict_new_files();
         }
         match self {
             Verb::Run(args) => run::run(args),

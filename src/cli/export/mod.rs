@@ -19,7 +19,7 @@ use super::file::state;
 use super::output::out::{Out, counted, note, one_line};
 use super::output::progress::Progress;
 use super::path::is_stream;
-use super::private;
+use super::system::private;
 use file::{PendingExport, SaveOutcome};
 use roundel_service::file::bucket::FileSpace;
 
