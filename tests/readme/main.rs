@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use roundel::config::{Config, ConfigError, File};
+use roundel::service::method::{Method, Param, Takes};
 use roundel_test_support::daemon::{Daemon, Launch};
 use roundel_test_support::namespace::{self, isolated};
 use roundel_test_support::process;
@@ -364,6 +365,24 @@ fn manual_lists_every_method_with_curl_example() {
     }
 }
 
+/// Returns a method's line in a table of the reference page, in Markdown.
+fn table_row(method: &Method) -> String {
+    let describe = |it: &Param| {
+        let optional = if it.required { "" } else { "?" };
+        format!("`{}`{optional}: {}", it.name, it.doc)
+    };
+    let params = match method.takes() {
+        Takes::Anything => "anything".to_owned(),
+        Takes::Params([]) => "–".to_owned(),
+        Takes::Params(params) => Vec::from_iter(params.iter().map(describe)).join(", "),
+    };
+    let (name, scope, result) = (method.name, method.scope, method.result_summary());
+    format!(
+        "| `{name}` | {scope} | {params} | `{result}` | {} |\n",
+        method.doc
+    )
+}
+
 /// Returns the page with a table before each block of examples: the methods that it is the first to
 /// call.
 fn with_tables(text: &str) -> String {
@@ -376,7 +395,7 @@ fn with_tables(text: &str) -> String {
         let called = unlisted.extract_if(.., |it| {
             paragraph.starts_with("```sh") && is_called(it.name)
         });
-        match String::from_iter(called.map(|it| it.markdown() + "\n")) {
+        match String::from_iter(called.map(|it| table_row(it))) {
             rows if rows.is_empty() => paragraph.to_owned(),
             rows => format!("{HEAD}{rows}\n{paragraph}"),
         }

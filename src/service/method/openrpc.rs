@@ -1,11 +1,11 @@
-//! Describes the methods: as an OpenRPC document for `rpc.discover`, and for the reference page.
+//! Describes the methods: as an OpenRPC document for `rpc.discover`, and as short summaries.
 //!
 //! Source: OpenRPC Specification 1.3.2.
 
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
-use super::{Method, Outcome, Param, Takes};
+use super::{Method, Outcome, Takes};
 use crate::context::CallContext;
 use crate::{Service, methods};
 
@@ -28,26 +28,6 @@ async fn discover(service: &Service, (): (), _: &CallContext) -> Outcome<Value> 
 }
 
 impl Method {
-    /// Returns the method's row in a table of the reference page, in Markdown.
-    pub fn markdown(&self) -> String {
-        let describe = |it: &Param| {
-            let optional = if it.required { "" } else { "?" };
-            format!("`{}`{optional}: {}", it.name, it.doc)
-        };
-        let params = match self.takes() {
-            Takes::Anything => "anything".to_owned(),
-            Takes::Params([]) => "–".to_owned(),
-            Takes::Params(params) => Vec::from_iter(params.iter().map(describe)).join(", "),
-        };
-        let Method {
-            name, scope, doc, ..
-        } = self;
-        format!(
-            "| `{name}` | {scope} | {params} | `{}` | {doc} |",
-            self.result_summary()
-        )
-    }
-
     /// Returns the members of the result, like `{items: [{key, version}], next?}`.
     pub fn result_summary(&self) -> String {
         summary(&self.result_schema(), SUMMARY_DEPTH).unwrap_or_else(|| "JSON".to_owned())

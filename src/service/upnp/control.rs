@@ -36,7 +36,7 @@ pub(super) struct UpnpError {
 /// never sent. 602 is not, since no action is optional. 603 and 604 are not, since the board that
 /// is out of space or needs human intervention is seldom the one that got the request (701 names
 /// the board and the remedy).
-mod code {
+pub mod code {
     pub const INVALID_ACTION: u16 = 401;
     pub const INVALID_ARGS: u16 = 402;
     pub const ACTION_FAILED: u16 = 501;
@@ -370,51 +370,6 @@ fn text_of(kind: Kind, value: Option<Json<'_>>) -> String {
         (_, None) => None,
     };
     text.unwrap_or_default()
-}
-
-/// Returns the manual's table of UPnP error codes, in Markdown.
-pub fn error_table() -> String {
-    let mut page = String::from("| UPnPError | When |\n|---|---|\n");
-    for (codes, when) in [
-        (
-            vec![code::INVALID_ACTION],
-            "no such action, or SOAPACTION names another",
-        ),
-        (
-            vec![code::INVALID_ARGS],
-            "an argument is missing, unknown, duplicated or of the wrong type",
-        ),
-        (vec![code::ACTION_FAILED], "internal error"),
-        (vec![code::VALUE_INVALID], "a value cannot be used"),
-        (
-            vec![code::VALUE_OUT_OF_RANGE],
-            "a value is not one of those allowed, or out of range",
-        ),
-        (
-            vec![code::TOO_LONG, code::NOT_AUTHORIZED],
-            "key or value too long; not allowed",
-        ),
-        (
-            vec![code::UNAVAILABLE],
-            "too few boards answered, or there is no ring: try again later",
-        ),
-        (
-            vec![code::NOT_FOUND],
-            "no value under that key, no such board",
-        ),
-        (
-            vec![code::ELSEWHERE],
-            "the request must be sent to another board",
-        ),
-        (
-            vec![code::UNWRITABLE],
-            "the result has a character that XML cannot carry: use JSON-RPC",
-        ),
-    ] {
-        let codes: Vec<_> = codes.iter().map(u16::to_string).collect();
-        page.push_str(&format!("| {} | {when} |\n", codes.join(", ")));
-    }
-    page
 }
 
 #[cfg(test)]

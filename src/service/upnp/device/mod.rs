@@ -9,12 +9,9 @@
 
 mod table;
 
-use std::fmt::Write;
-
 use bytes::Bytes;
 
 use crate::health::Evented;
-use crate::method::Table;
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_wire::description::{self, Description, Icon};
@@ -272,35 +269,6 @@ pub fn values(state: &Evented) -> Vec<Vec<String>> {
         events.map(|event| event(state)).collect()
     };
     SERVICES.iter().map(values).collect()
-}
-
-/// Returns the manual's table of actions, in Markdown.
-pub fn markdown(methods: &Table) -> String {
-    let mut page = String::from(
-        "| Service | Action | In | Out | Method | What it does |\n|---|---|---|---|---|---|\n",
-    );
-    let names = |names: Vec<&str>| match names.is_empty() {
-        true => "–".to_owned(),
-        false => names.join(", "),
-    };
-    for service in SERVICES {
-        for action in service.actions {
-            let method = methods.find(action.method).map(|method| method.doc);
-            writeln!(
-                page,
-                "| {}:{} | {} | {} | {} | `{}` | {} |",
-                service.name,
-                service.version,
-                action.name,
-                names(action.takes.iter().map(|argument| argument.name).collect()),
-                names(action.gives.iter().map(|argument| argument.name).collect()),
-                action.method.trim_start_matches('_'),
-                action.doc.or(method).unwrap_or_default(),
-            )
-            .expect("writing to a String cannot fail");
-        }
-    }
-    page
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use roundel::base::id::Id;
 use roundel::service::Environment;
-use roundel::service::upnp::control;
+use roundel::service::upnp::control::code;
 use roundel::service::upnp::device::{self, SERVICES};
 use roundel::wire::description::Description;
 use roundel::wire::ssdp::ConfigId;
@@ -112,14 +112,87 @@ fn scpds_carry_the_config_id_they_are_given() {
     }
 }
 
+/// Returns the manual's table of actions, in Markdown.
+fn action_table() -> String {
+    let methods = roundel::node::method_table();
+    let mut page = String::from(
+        "| Service | Action | In | Out | Method | What it does |\n|---|---|---|---|---|---|\n",
+    );
+    let names = |names: Vec<&str>| match names.is_empty() {
+        true => "–".to_owned(),
+        false => names.join(", "),
+    };
+    for service in SERVICES {
+        for action in service.actions {
+            let method = methods.find(action.method).map(|method| method.doc);
+            page.push_str(&format!(
+                "| {}:{} | {} | {} | {} | `{}` | {} |\n",
+                service.name,
+                service.version,
+                action.name,
+                names(action.takes.iter().map(|argument| argument.name).collect()),
+                names(action.gives.iter().map(|argument| argument.name).collect()),
+                action.method.trim_start_matches('_'),
+                action.doc.or(method).unwrap_or_default(),
+            ));
+        }
+    }
+    page
+}
+
+/// Returns the manual's table of UPnP error codes, in Markdown.
+fn error_table() -> String {
+    let mut page = String::from("| UPnPError | When |\n|---|---|\n");
+    for (codes, when) in [
+        (
+            vec![code::INVALID_ACTION],
+            "no such action, or SOAPACTION names another",
+        ),
+        (
+            vec![code::INVALID_ARGS],
+            "an argument is missing, unknown, duplicated or of the wrong type",
+        ),
+        (vec![code::ACTION_FAILED], "internal error"),
+        (vec![code::VALUE_INVALID], "a value cannot be used"),
+        (
+            vec![code::VALUE_OUT_OF_RANGE],
+            "a value is not one of those allowed, or out of range",
+        ),
+        (
+            vec![code::TOO_LONG, code::NOT_AUTHORIZED],
+            "key or value too long; not allowed",
+        ),
+        (
+            vec![code::UNAVAILABLE],
+            "too few boards answered, or there is no ring: try again later",
+        ),
+        (
+            vec![code::NOT_FOUND],
+            "no value under that key, no such board",
+        ),
+        (
+            vec![code::ELSEWHERE],
+            "the request must be sent to another board",
+        ),
+        (
+            vec![code::UNWRITABLE],
+            "the result has a character that XML cannot carry: use JSON-RPC",
+        ),
+    ] {
+        let codes: Vec<_> = codes.iter().map(u16::to_string).collect();
+        page.push_str(&format!("| {} | {when} |\n", codes.join(", ")));
+    }
+    page
+}
+
 #[test]
 fn manual_has_the_tables_of_actions_and_errors() {
-    let actions = device::markdown(&roundel::node::method_table());
+    let actions = action_table();
     assert!(
         MANUAL.contains(&actions),
         "put this into docs/starting/query-with-upnp.md:\n{actions}"
     );
-    let errors = control::error_table();
+    let errors = error_table();
     assert!(
         MANUAL.contains(&errors),
         "put this into docs/starting/query-with-upnp.md:\n{errors}"
