@@ -12,7 +12,8 @@ use roundel_service::Service;
 
 use super::process::Process;
 use super::signal::Signals;
-use super::{Node, RunError, SHUTDOWN_TIMEOUT, task};
+use super::{Node, RunError, SHUTDOWN_TIMEOUT};
+use roundel_runtime::task::until;
 
 /// After this time a board reports that it is ready, even without a ring or a fingerprint.
 const READY_TIME_MAX: Duration = Duration::from_secs(3);
@@ -60,7 +61,7 @@ impl Node {
                     }
                     None => return Ok(()),
                 },
-                () = task::sleep_until(self.election_at) => {
+                () = until(self.election_at) => {
                     self.election_at = None;
                     self.elect();
                 }

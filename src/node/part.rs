@@ -8,6 +8,7 @@ use roundel_config::Config;
 use roundel_proto::zre::Settings as Peer;
 use roundel_proto::zre::once::Roles;
 use roundel_runtime::driver::Handle;
+use roundel_runtime::task::Running;
 use roundel_runtime::{relay, zre};
 use roundel_service::{BoardHandle, Environment, Service};
 use roundel_wire::zre::Uuid;
@@ -20,8 +21,8 @@ const BRIDGE_HEADER: &str = "X-Bridge-Peer";
 /// The optional parts that are running.
 #[derive(Default)]
 pub(super) struct Parts {
-    zre: Option<zre::Running>,
-    relay: Option<relay::Running>,
+    zre: Option<Running>,
+    relay: Option<Running>,
 }
 
 /// The channels of the configured parts, created before the parts start.

@@ -110,14 +110,6 @@ pub(super) fn send_outgoing(
     }
 }
 
-/// Waits until a time, or for ever.
-pub(super) async fn sleep_until(time: Option<tokio::time::Instant>) {
-    match time {
-        Some(time) => tokio::time::sleep_until(time).await,
-        None => std::future::pending().await,
-    }
-}
-
 /// Runs the upkeep of backups and of the trash, which a ring without files never wakes.
 pub(super) async fn keep_files(service: Service, mut raised: watch::Receiver<bool>) {
     if raised.wait_for(|has_files| *has_files).await.is_ok() {

@@ -6,8 +6,8 @@
 //! Other boards reject a board that reuses a boot number. If the file is lost or damaged, both
 //! counters therefore continue from the Unix time in seconds (no board starts more than once per
 //! second), or from 2^30 if the wall clock is not set. `boot` has 64 bits so that this can happen
-//! repeatedly: if a later hello shows that the new value is too low, it is raised above the highest
-//! boot that other boards have seen ([`raise_boot`]).
+//! repeatedly: if a later hello shows that the new value is too low, the board raises it in memory
+//! above the highest boot that other boards have seen.
 
 use std::fs;
 use std::io::{self, Write};
@@ -68,22 +68,6 @@ pub fn next_start(directory: &DataDir, first: bool) -> io::Result<Start> {
 pub fn next_bootid(directory: &DataDir, current: Counters) -> io::Result<Counters> {
     let counters = Counters {
         bootid: increment_bootid(current.bootid),
-        ..current
-    };
-    write(directory, counters)?;
-    Ok(counters)
-}
-
-/// Raises `boot` above `seen`, a value that other boards remember for this board, durably.
-///
-/// # Errors
-/// Any I/O error. The stored counters are then unchanged.
-pub fn raise_boot(directory: &DataDir, current: Counters, seen: u64) -> io::Result<Counters> {
-    if seen < current.boot {
-        return Ok(current);
-    }
-    let counters = Counters {
-        boot: seen.saturating_add(1),
         ..current
     };
     write(directory, counters)?;
@@ -207,17 +191,6 @@ mod tests {
         assert_eq!(fallback_counters(set).boot, CLOCK_SET_SECONDS_MIN + 5);
         let far = UNIX_EPOCH + Duration::from_secs(1 << 40);
         assert!(fallback_counters(far).bootid <= BOOTID_MAX);
-    }
-
-    #[test]
-    fn boot_is_raised_above_what_others_remember_and_never_lowered() {
-        let temp = tempfile::tempdir().unwrap();
-        let directory = DataDir::lock(temp.path()).unwrap();
-        let start = next_start(&directory, true).unwrap().counters;
-        let raised = raise_boot(&directory, start, 41).unwrap();
-        assert_eq!(raised.boot, 42);
-        assert_eq!(raise_boot(&directory, raised, 7).unwrap(), raised);
-        assert_eq!(next_start(&directory, false).unwrap().counters.boot, 43);
     }
 
     #[test]

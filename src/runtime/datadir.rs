@@ -198,34 +198,33 @@ pub fn remove_secret(path: &Path) -> io::Result<()> {
     })
 }
 
-/// Simulates an atomic replacement that is interrupted after each of its steps. `check` receives
-/// whether the new contents should be visible, and a description of the step.
 #[cfg(test)]
-pub(super) fn interrupt_at_each_step(
-    path: &Path,
-    old: Option<&[u8]>,
-    bytes: &[u8],
-    mut check: impl FnMut(bool, &str),
-) {
-    let new = path.with_extension("new");
-    let _ = fs::remove_file(path);
-    if let Some(old) = old {
-        write_atomically(path, old).expect("the directory is ours");
-    }
-    check(false, "nothing is done");
-    for length in [0, 1, bytes.len() / 2, bytes.len() - 1, bytes.len()] {
-        fs::write(&new, &bytes[..length]).expect("the directory is ours");
-        check(false, &format!("{length} bytes are written"));
-    }
-    // The next start replaces the leftover temporary file.
-    write_atomically(path, bytes).expect("the directory is ours");
-    assert!(!new.exists());
-    check(true, "it is renamed");
-}
-
-#[cfg(test)]
-mod tests {
+pub mod tests {
     use super::*;
+
+    /// Simulates an atomic replacement that is interrupted after each of its steps. `check`
+    /// receives whether the new contents should be visible, and a description of the step.
+    pub(crate) fn interrupt_at_each_step(
+        path: &Path,
+        old: Option<&[u8]>,
+        bytes: &[u8],
+        mut check: impl FnMut(bool, &str),
+    ) {
+        let new = path.with_extension("new");
+        let _ = fs::remove_file(path);
+        if let Some(old) = old {
+            write_atomically(path, old).expect("the directory is ours");
+        }
+        check(false, "nothing is done");
+        for length in [0, 1, bytes.len() / 2, bytes.len() - 1, bytes.len()] {
+            fs::write(&new, &bytes[..length]).expect("the directory is ours");
+            check(false, &format!("{length} bytes are written"));
+        }
+        // The next start replaces the leftover temporary file.
+        write_atomically(path, bytes).expect("the directory is ours");
+        assert!(!new.exists());
+        check(true, "it is renamed");
+    }
 
     fn mode(path: &Path) -> u32 {
         fs::metadata(path).unwrap().permissions().mode() & 0o777

@@ -16,6 +16,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::client::Connection;
+use super::task::until;
 use roundel_base::limit;
 use roundel_base::rng::Rng;
 use roundel_base::time::Time;
@@ -146,7 +147,7 @@ impl Task {
                     self.deliveries.remove(&sid);
                     self.publisher.handle_delivered(&sid, seq, outcome);
                 }
-                () = wait(deadline) => {}
+                () = until(deadline) => {}
             }
             if self.refresh_at.is_some_and(|at| at <= Instant::now()) {
                 self.refresh().await;
@@ -223,13 +224,6 @@ impl Task {
             self.publisher.cancel_remote();
         }
         self.publisher.handle_values(self.now(), values.topics);
-    }
-}
-
-async fn wait(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline).await,
-        None => std::future::pending().await,
     }
 }
 

@@ -208,7 +208,7 @@ mod tests {
         let texts = [old.to_text(), new.to_text()];
         for before in [None, Some(&old)] {
             let bytes = before.map(|_| texts[0].as_bytes());
-            super::super::datadir::interrupt_at_each_step(
+            crate::datadir::tests::interrupt_at_each_step(
                 &path(&at),
                 bytes,
                 texts[1].as_bytes(),

@@ -5,7 +5,7 @@
 //! retried when the addresses next change. Source: RFC 6762 §5, §11 and §15.
 
 use std::collections::BTreeMap;
-use std::future::pending;
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::task::Poll;
@@ -14,9 +14,9 @@ use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::discovery::first_of;
 use super::discovery::socket::{open_multicast, open_own, poll_datagram};
 use super::interface::{self, Interface, InterfaceAddress};
+use super::task::until;
 use roundel_base::rng::seeded;
 use roundel_base::time::Time;
 pub use roundel_proto::mdns::Settings;
@@ -238,16 +238,9 @@ fn subnets() -> BTreeMap<u32, Vec<Subnet>> {
         .collect()
 }
 
-async fn until(due: Option<Instant>) {
-    match due {
-        Some(due) => tokio::time::sleep_until(due).await,
-        None => pending().await,
-    }
-}
-
 /// Waits for a datagram on any of the sockets. Returns the socket's key, the sender and the bytes.
 pub(super) async fn receive<K: Copy>(sockets: &BTreeMap<K, UdpSocket>) -> (K, SocketAddr, Vec<u8>) {
-    first_of(|cx| {
+    poll_fn(|cx| {
         for (key, socket) in sockets {
             let mut buffer = [0; PACKET_BYTES_MAX];
             if let Poll::Ready((length, from)) = poll_datagram(socket, cx, &mut buffer) {

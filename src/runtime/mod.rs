@@ -41,6 +41,7 @@ mod router;
 mod share;
 pub mod store;
 pub mod stream;
+pub mod task;
 pub mod tls;
 pub mod udp;
 pub mod update;

@@ -458,7 +458,7 @@ mod tests {
         for before in [None, Some(&old)] {
             let bytes = before.map(text);
             let bytes = bytes.as_ref().map(String::as_bytes);
-            super::super::datadir::interrupt_at_each_step(
+            crate::datadir::tests::interrupt_at_each_step(
                 &path,
                 bytes,
                 text(&new).as_bytes(),

@@ -5,6 +5,7 @@
 //! UDA 2.0 §1.3, proc(5).
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
@@ -18,7 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::discovery::search::primary_address;
 use super::discovery::socket::{open_group, open_own};
-use super::discovery::{first_of, software};
+use super::discovery::software;
 use super::interface::{self, Interface};
 use roundel_base::limit;
 use roundel_proto::ssdp::link::{LinkKey, PORT};
@@ -216,7 +217,7 @@ impl Listener {
 /// group socket, and the sender.
 async fn receive(listeners: &[Listener]) -> (usize, bool, SocketAddr) {
     let mut buffer = vec![0; limit::HEAD_BYTES_MAX];
-    first_of(|cx| {
+    poll_fn(|cx| {
         for (index, listener) in listeners.iter().enumerate() {
             for (by_group, socket) in [(true, &listener.group), (false, &listener.own)] {
                 let mut into = ReadBuf::new(&mut buffer);

@@ -366,7 +366,7 @@ fn boards_share_one_host_on_loopback() {
     assert!(
         found
             .iter()
-            .all(|one| one.cluster.is_some() && one.node.is_some())
+            .all(|one| one.vendor.cluster.is_some() && one.vendor.node.is_some())
     );
 }
 

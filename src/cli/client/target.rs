@@ -281,7 +281,7 @@ pub async fn discover(interfaces: &[String], cluster: Option<&str>) -> Result<Ve
     })?;
     let mut boards: BTreeMap<(String, Id), Found> = BTreeMap::new();
     for (reply, address) in replies {
-        let (Some(cluster), Some(id)) = (reply.cluster, reply.node) else {
+        let (Some(cluster), Some(id)) = (reply.vendor.cluster, reply.vendor.node) else {
             continue;
         };
         let found = Found {

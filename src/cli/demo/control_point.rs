@@ -38,8 +38,11 @@ impl Search {
             let mut locations = BTreeMap::new();
             for _ in 0..SEARCHES_MAX {
                 search_until(&["lo".to_owned()], &target, SEARCH_TIME, |found| {
-                    let is_ours = found.cluster.is_some_and(|it| it.as_str() == cluster);
-                    if let Some(node) = found.node.filter(|_| is_ours) {
+                    let is_ours = found
+                        .vendor
+                        .cluster
+                        .is_some_and(|it| it.as_str() == cluster);
+                    if let Some(node) = found.vendor.node.filter(|_| is_ours) {
                         locations.entry(node.to_string()).or_insert(found.location);
                     }
                     locations.len() == boards

@@ -1,12 +1,10 @@
 //! Connects to the host of a URL. Names in `.local` are also looked up by multicast DNS, which the
 //! C library of a static program does not do. Source: RFC 6762 §5.1, §6.7, §11.
 
-use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use tokio::net::{TcpStream, ToSocketAddrs, UdpSocket, lookup_host};
@@ -18,7 +16,7 @@ use roundel_wire::device::url::Url;
 use roundel_wire::mdns::{Data, DnsQuestion, Kind, Message, PACKET_BYTES_MAX, is_same};
 
 use super::{CACHED_CONNECT_TIME_MAX, Shared};
-use crate::discovery::socket::{open_multicast, open_own, poll_datagram};
+use crate::discovery::socket::{open_multicast, open_own, receive_any};
 use crate::interface::{self, Interface};
 
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -137,7 +135,8 @@ async fn look_up(shared: Arc<Shared>, name: String) -> io::Result<SocketAddr> {
         // Many devices announce IPv6 but serve only IPv4, so IPv6 is used only after the wait.
         while !best.is_some_and(|(address, _)| address.is_ipv4())
             && Instant::now() < deadline
-            && let Ok((endpoint, from, bytes)) = timeout_at(deadline, receive(&endpoints)).await
+            && let datagram = receive_any(&endpoints, |it| &it.socket, PACKET_BYTES_MAX)
+            && let Ok((endpoint, from, bytes)) = timeout_at(deadline, datagram).await
         {
             best = parse_answer(&endpoint.interface, from, &bytes, &labels).or(best);
         }
@@ -205,19 +204,6 @@ async fn send_queries(endpoints: &[Endpoint], name: &[String]) {
             }
         }
     }
-}
-
-async fn receive(endpoints: &[Endpoint]) -> (&Endpoint, SocketAddr, Vec<u8>) {
-    let mut buffer = vec![0; PACKET_BYTES_MAX];
-    poll_fn(|cx| {
-        for endpoint in endpoints {
-            if let Poll::Ready((length, from)) = poll_datagram(&endpoint.socket, cx, &mut buffer) {
-                return Poll::Ready((endpoint, from, buffer[..length].to_vec()));
-            }
-        }
-        Poll::Pending
-    })
-    .await
 }
 
 /// The address that a packet gives for `name`, IPv4 before IPv6, and its TTL.

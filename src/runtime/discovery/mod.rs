@@ -6,11 +6,9 @@
 //! change. A socket error never stops it: a link whose sockets fail is retried. On shutdown it
 //! sends `ssdp:byebye`. Source: UDA 2.0 §1.
 
-use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -279,9 +277,4 @@ impl Clock {
     fn instant(self, time: roundel_base::time::Time) -> tokio::time::Instant {
         self.0 + Duration::from_micros(time.0)
     }
-}
-
-/// Waits for the first of several sources that are polled in turn.
-pub(super) async fn first_of<T>(mut poll: impl FnMut(&mut std::task::Context<'_>) -> Poll<T>) -> T {
-    poll_fn(|cx| poll(cx)).await
 }

@@ -18,14 +18,11 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
 
 use super::scope;
-use super::socket::{open_own, poll_datagram};
+use super::socket::{open_own, receive_any};
 use crate::interface;
-use roundel_base::endpoint::Name;
-use roundel_base::hint::HintMac;
-use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_proto::ssdp::link::{Group, Link, LinkKey, PORT};
-use roundel_wire::ssdp::{Answer, DeviceAnswer, Location, Message, Search, Target, Text, Usn};
+use roundel_wire::ssdp::{Answer, DeviceAnswer, Location, Message, Search, Target, Usn, Vendor};
 
 /// Delay between the repeated searches of one round.
 const REPEAT_DELAY: Duration = Duration::from_millis(300);
@@ -39,16 +36,8 @@ pub struct Found {
     pub usn: Usn,
     /// The search target that the device responded to.
     pub st: Target,
-    /// The SERVER header: the device's software.
-    pub server: Option<String>,
-    /// CLUSTER.ROUNDEL.ORG.
-    pub cluster: Option<Name>,
-    /// NODE.ROUNDEL.ORG.
-    pub node: Option<Id>,
-    /// BOOT.ROUNDEL.ORG.
-    pub boot: Option<u64>,
-    /// HINT.ROUNDEL.ORG.
-    pub hint: Option<HintMac>,
+    /// The fields that only a board sends.
+    pub vendor: Vendor,
 }
 
 impl From<Answer> for Found {
@@ -57,11 +46,7 @@ impl From<Answer> for Found {
             location: answer.location,
             usn: answer.usn,
             st: answer.st,
-            server: answer.server.map(|server| server.to_string()),
-            cluster: answer.vendor.cluster,
-            node: answer.vendor.node,
-            boot: answer.vendor.boot,
-            hint: answer.vendor.hint,
+            vendor: answer.vendor,
         }
     }
 }
@@ -374,15 +359,12 @@ fn parse_crate_response(response: &ssdp_client::SearchResponse) -> Option<Found>
         location: response.location().parse().ok()?,
         usn: response.usn().parse().ok()?,
         st: response.search_target().to_string().parse().ok()?,
-        server: response
-            .server()
-            .parse::<Text>()
-            .ok()
-            .map(|server| server.to_string()),
-        cluster: extra("CLUSTER.ROUNDEL.ORG").and_then(|text| text.parse().ok()),
-        node: extra("NODE.ROUNDEL.ORG").and_then(|text| text.parse().ok()),
-        boot: extra("BOOT.ROUNDEL.ORG").and_then(|text| text.parse().ok()),
-        hint: extra("HINT.ROUNDEL.ORG").and_then(|text| text.parse().ok()),
+        vendor: Vendor {
+            cluster: extra("CLUSTER.ROUNDEL.ORG").and_then(|text| text.parse().ok()),
+            node: extra("NODE.ROUNDEL.ORG").and_then(|text| text.parse().ok()),
+            boot: extra("BOOT.ROUNDEL.ORG").and_then(|text| text.parse().ok()),
+            hint: extra("HINT.ROUNDEL.ORG").and_then(|text| text.parse().ok()),
+        },
     })
 }
 
@@ -416,8 +398,9 @@ async fn search_links(
         };
         let collect = async {
             loop {
-                let (index, from, bytes) = receive(&sockets).await;
-                if sockets[index].1.is_on_link(from.ip()) && on_response(from, &bytes).is_break() {
+                let datagram = receive_any(&sockets, |it| &it.2, limit::HEAD_BYTES_MAX);
+                let ((_, link, _), from, bytes) = datagram.await;
+                if link.is_on_link(from.ip()) && on_response(from, &bytes).is_break() {
                     break;
                 }
             }
@@ -463,19 +446,6 @@ fn open_links(names: &[String]) -> io::Result<Vec<SearchSocket>> {
         return Err(io::Error::new(io::ErrorKind::NetworkDown, text));
     }
     Ok(sockets)
-}
-
-async fn receive(sockets: &[SearchSocket]) -> (usize, SocketAddr, Vec<u8>) {
-    let mut buffer = vec![0; limit::HEAD_BYTES_MAX];
-    poll_fn(|cx| {
-        for (index, (_, _, socket)) in sockets.iter().enumerate() {
-            if let Poll::Ready((length, from)) = poll_datagram(socket, cx, &mut buffer) {
-                return Poll::Ready((index, from, buffer[..length].to_vec()));
-            }
-        }
-        Poll::Pending
-    })
-    .await
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 //! gets its unicast. It enables reuse after binding, so that a program started later can still bind
 //! the wildcard.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4, SocketAddrV6};
 use std::task::{Context, Poll};
@@ -238,6 +239,24 @@ fn open_socket(address: IpAddr) -> io::Result<Socket> {
         socket.set_only_v6(true)?;
     }
     Ok(socket)
+}
+
+/// Waits for a datagram on the socket of any item. Returns that item, the sender and the bytes.
+pub(crate) async fn receive_any<T>(
+    items: &[T],
+    socket: fn(&T) -> &UdpSocket,
+    bytes_max: usize,
+) -> (&T, SocketAddr, Vec<u8>) {
+    let mut buffer = vec![0; bytes_max];
+    poll_fn(|cx| {
+        for item in items {
+            if let Poll::Ready((length, from)) = poll_datagram(socket(item), cx, &mut buffer) {
+                return Poll::Ready((item, from, buffer[..length].to_vec()));
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// Polls `socket` for a datagram, and returns its length in `buffer` and its sender. Receive errors

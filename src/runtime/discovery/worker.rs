@@ -5,6 +5,7 @@
 //! UDA 2.0 §1.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 
 use super::search::{self, Found};
 use super::socket::LinkSockets;
-use super::{Clock, Command, Notice, Settings, Shared, first_of, lock};
+use super::{Clock, Command, Notice, Settings, Shared, lock};
 use crate::interface::{self, Interface, InterfaceAddress, Monitor};
 use roundel_base::limit;
 use roundel_base::rng::Rng;
@@ -432,14 +433,14 @@ impl Worker {
     }
 
     fn handle_found(&mut self, found: Found) {
-        let (Some(node), Some(cluster)) = (found.node, found.cluster) else {
+        let (Some(node), Some(cluster)) = (found.vendor.node, found.vendor.cluster) else {
             return;
         };
         let board = FoundBoard {
             node,
             cluster,
-            boot: found.boot,
-            hint: found.hint,
+            boot: found.vendor.boot,
+            hint: found.vendor.hint,
             location: found.location,
             usn: found.usn,
         };
@@ -490,7 +491,7 @@ async fn receive(
     pairs: &BTreeMap<LinkKey, LinkSockets>,
     buffer: &mut [u8],
 ) -> Vec<(LinkKey, Via, SocketAddr, Vec<u8>)> {
-    first_of(|cx| {
+    poll_fn(|cx| {
         let mut datagrams = Vec::new();
         for (key, pair) in pairs {
             // Each link gets a share, so that a flood on one does not starve the others.

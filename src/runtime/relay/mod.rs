@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use roundel_base::call::{Call, Reply};
@@ -35,6 +35,7 @@ use roundel_wire::jsonrpc::Code;
 use roundel_wire::relay::{plain, to_daemon};
 
 use crate::rate::RateLimiter;
+use crate::task::{Running, until};
 use client::{Input, Kind};
 use file::LogFile;
 use history::History;
@@ -141,20 +142,6 @@ fn submit(
     queue.try_send(audit).map_err(|full| full.into_inner())
 }
 
-/// A handle to the running task.
-pub struct Running {
-    stop: oneshot::Sender<()>,
-    task: JoinHandle<()>,
-}
-
-impl Running {
-    /// Flushes the buffered lines and stops the task.
-    pub async fn stop(self) {
-        let _ = self.stop.send(());
-        let _ = self.task.await;
-    }
-}
-
 struct Task {
     board: BoardHandle,
     settings: Settings,
@@ -174,7 +161,8 @@ struct Task {
     start: Instant,
 }
 
-/// Binds the ports and starts the task. `changes` signals that the ring may have changed.
+/// Binds the ports and starts the task, which flushes the buffered lines when it is stopped.
+/// `changes` signals that the ring may have changed.
 ///
 /// # Errors
 /// Fails if a port is in use.
@@ -439,12 +427,5 @@ impl Task {
         if let Ok(Err(error)) = written.await {
             tracing::warn!(%error, "cannot write lines to the message log; check the storage");
         }
-    }
-}
-
-async fn until(at: Option<Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at).await,
-        None => std::future::pending().await,
     }
 }

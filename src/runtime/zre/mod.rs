@@ -26,7 +26,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use roundel_base::time::Time;
@@ -39,6 +38,7 @@ use roundel_wire::zre::{SIGNATURE, Uuid};
 
 use super::origin::Origin;
 use super::share::Shares;
+use super::task::{Running, until};
 use beacon::{receive, socket};
 use invitation::Invitations;
 use link::{Link, SendTask};
@@ -164,21 +164,7 @@ struct Task {
     start: Instant,
 }
 
-/// A handle to the running task.
-pub struct Running {
-    stop: oneshot::Sender<()>,
-    task: JoinHandle<()>,
-}
-
-impl Running {
-    /// Sends the farewell beacon and stops the task.
-    pub async fn stop(self) {
-        let _ = self.stop.send(());
-        let _ = self.task.await;
-    }
-}
-
-/// Binds the sockets and starts the task.
+/// Binds the sockets and starts the task, which sends the farewell beacon when it is stopped.
 ///
 /// # Errors
 /// Fails if a beacon port cannot be bound.
@@ -449,13 +435,6 @@ async fn receive_any(
     tokio::select! {
         (from, bytes) = lan => (NetworkKind::Lan, from, bytes),
         (from, bytes) = wide => (NetworkKind::Wide, from, bytes),
-    }
-}
-
-async fn until(at: Option<Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at).await,
-        None => std::future::pending().await,
     }
 }
 
