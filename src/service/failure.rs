@@ -19,15 +19,17 @@ use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::HistoryError;
 use roundel_wire::jsonrpc::{Code, ErrorObject, Json};
 
-/// A failed request.
-#[derive(Clone, Debug)]
+/// A failed request. It is serialised as a JSON-RPC error object.
+#[derive(Clone, Debug, Serialize)]
 pub struct Failure {
     /// The JSON-RPC error code. A code from another board may be unknown here.
     pub code: i64,
     /// The fixed message of the code.
     pub message: Cow<'static, str>,
     /// An object with at least `reason`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<Box<RawValue>>,
+    #[serde(skip)]
     pub(crate) remedy: Remedy,
 }
 

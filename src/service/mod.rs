@@ -102,7 +102,7 @@ pub use backend::{Backend, BoardHandle, Topic};
 pub use failure::Failure;
 pub use file::keep_histories;
 
-use roundel_base::call::{Call, CallError, Overview, Reply};
+use roundel_base::call::{Call, CallError, MemberView, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::mount::Mount;
@@ -439,4 +439,10 @@ pub async fn race<T>(
 /// Waits for a signal of a sender that outlives the receiver.
 pub async fn wait(signals: &mut watch::Receiver<()>) {
     let _ = signals.changed().await;
+}
+
+/// Returns the online members other than this board.
+fn online_others(overview: &Overview) -> impl Iterator<Item = &MemberView> {
+    let members = overview.members.iter();
+    members.filter(|it| it.alive && it.id != overview.id)
 }

@@ -25,6 +25,20 @@ pub struct Principal {
     pub(super) key_changes: KeyChanges,
 }
 
+impl Principal {
+    /// Returns a sender that waits for an unsigned response, and has no token.
+    pub(super) fn new(caller: Caller, from: IpAddr) -> Self {
+        Principal {
+            caller,
+            seal: None,
+            waits: true,
+            from,
+            token: TokenLifetime::default(),
+            key_changes: KeyChanges::default(),
+        }
+    }
+}
+
 /// The calls of one request that replace the cluster key. Such a call ends its own credentials and
 /// then waits for the other boards, and its caller must still learn the result.
 ///

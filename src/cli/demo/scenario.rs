@@ -11,6 +11,7 @@ use crate::client::item::Found;
 use crate::failure::{Failure, Kind};
 use crate::file::sample;
 use crate::output::out::format_bytes;
+use roundel_service::method::result::millis;
 use roundel_service::method::stats::NodeStats;
 
 /// The number of keys written at the start.
@@ -305,8 +306,4 @@ fn value(prefix: &str, number: usize) -> Value {
 
 fn unmet(what: String) -> Failure {
     Failure::new(Kind::Failed, what, "")
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -16,6 +16,7 @@ use crate::nodes::{describe_state, mark};
 use crate::output::out::{escaped, format_bytes, format_ms};
 use crate::ring::picture_contents;
 use roundel_base::text::counted;
+use roundel_service::method::result::millis;
 use roundel_service::method::state::Member;
 use roundel_service::method::stats::NodeStats;
 
@@ -358,10 +359,6 @@ fn health(poll: &Poll) -> Vec<Span> {
     lines.extend(change::voters(poll));
     lines.extend(roster::caveat(&poll.cluster).map(|text| Span::new(Tone::Warn, text)));
     lines
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn format_us(us: u64) -> String {

@@ -136,20 +136,12 @@ async fn get_entry(
     context: &CallContext,
 ) -> Outcome<EntryView> {
     let key = params.key;
-    council
-        .service
-        .publication()
-        .check_prefix(context.caller, key.as_str())?;
-
+    let mut selection = council.select(Prefix(key.as_str().to_owned()), None, context)?;
     council.catch_up(params.consistency, context).await?;
     // A key sorts before all keys that it is a prefix of.
-    let page = council.read_entries(Selection {
-        prefix: key.as_str().to_owned(),
-        after: String::new(),
-        limit: 1,
-        since: None,
-    });
-    (page.await?.render_key(key.as_str())).ok_or_else(not_found)
+    selection.limit = 1;
+    let page = council.read_entries(selection).await?;
+    page.render_key(key.as_str()).ok_or_else(not_found)
 }
 
 async fn list_entries(

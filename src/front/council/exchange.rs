@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use roundel_base::call::{Call, Reply};
 use roundel_base::id::Id;
 use roundel_base::site::SiteName;
 use roundel_base::time::Time;
@@ -83,15 +82,8 @@ impl CouncilDriver<'_> {
             return self.answer_board(council, request);
         }
         let request = encode(&(Topic::Council as u8, council, request));
-        let answer = match self
-            .service
-            .board()
-            .call(Call::Relay { dest, request })
-            .await
-        {
-            Ok(Reply::Relayed(Some(answer))) => decode(&answer),
-            _ => None,
-        };
+        let answer = self.service.board().relay(dest, request).await;
+        let answer = answer.and_then(|it| decode(&it));
         answer.unwrap_or_else(|| unavailable("the board that runs it does not answer"))
     }
 

@@ -81,11 +81,6 @@ impl RpcError {
         }
     }
 
-    /// Returns the error for a message that exceeds the size limit.
-    pub(crate) fn request_too_large() -> Self {
-        EtcdError::RequestTooLarge.into()
-    }
-
     /// Returns the error for a call that has outlasted the client's timeout.
     pub(crate) fn deadline_exceeded() -> Self {
         let reason = "the client's timeout elapsed, and a write may still take effect; see \

@@ -175,10 +175,7 @@ impl MediaServer<'_> {
         window: Window,
     ) -> Result<(Vec<Entry>, usize), ActionError> {
         let Some((bucket, prefix)) = path.split() else {
-            self.service
-                .begin_heavy_work()
-                .await
-                .map_err(ActionError::Overload)?;
+            self.begin_heavy_work().await?;
             let buckets = self.media_buckets().await?;
             let entries = buckets
                 .iter()
@@ -189,15 +186,17 @@ impl MediaServer<'_> {
         if let Some(page) = folder.page(window) {
             return Ok((page, folder.total()));
         }
-        self.service
-            .begin_heavy_work()
-            .await
-            .map_err(ActionError::Overload)?;
+        self.begin_heavy_work().await?;
         let mut page = folder.uncached_page(window);
         let after = folder.last_name().map(|name| format!("{prefix}{name}"));
         self.scan_folder(&bucket, prefix, after, &mut |entry| page.push(entry))
             .await?;
         Ok((page.finish(), folder.total()))
+    }
+
+    async fn begin_heavy_work(&self) -> Result<(), ActionError> {
+        let begun = self.service.begin_heavy_work().await;
+        begun.map_err(ActionError::Overload)
     }
 
     /// Returns a folder from the cache, or lists it.
@@ -211,10 +210,7 @@ impl MediaServer<'_> {
         if let Some(folder) = lock(&self.state.cache).get(path, now()) {
             return Ok(folder);
         }
-        self.service
-            .begin_heavy_work()
-            .await
-            .map_err(ActionError::Overload)?;
+        self.begin_heavy_work().await?;
         let update_id = self.state.update_id.get();
         let mut folder = Folder::default();
         let mut push = |entry| {

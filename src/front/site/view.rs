@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::access::Scope;
-use roundel_base::call::{Call, Reply};
 use roundel_base::id::Id;
 use roundel_base::site::{CopyStatus, Share};
 use roundel_base::time::Time;
@@ -95,14 +94,7 @@ impl Sites<'_> {
             ..Request::default()
         };
         let request = request.emit().into();
-        let Ok(Reply::Relayed(Some(response))) = self
-            .service
-            .board()
-            .call(Call::Relay { dest, request })
-            .await
-        else {
-            return None;
-        };
+        let response = self.service.board().relay(dest, request).await?;
         serde_json::from_str(Response::parse(&response).ok()?.outcome.ok()?.text()).ok()
     }
 

@@ -7,7 +7,10 @@ pub use topic::Topic;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use roundel_base::call::{Call, CallError, Reply};
+use roundel_base::id::Id;
 use roundel_script::BoxFuture;
 
 /// The board behind a service. Implemented by the driver's handle and by tests.
@@ -32,6 +35,17 @@ impl BoardHandle {
     /// See [`Backend::call`]. No rights are checked.
     pub fn call(&self, call: Call) -> BoxFuture<'_, Result<Reply, CallError>> {
         self.0.call_boxed(call)
+    }
+
+    /// Sends a request to another board, and returns its answer if there is one.
+    pub fn relay(&self, dest: Id, request: Bytes) -> impl Future<Output = Option<Bytes>> {
+        let call = self.call(Call::Relay { dest, request });
+        async move {
+            match call.await {
+                Ok(Reply::Relayed(answer)) => answer,
+                _ => None,
+            }
+        }
     }
 
     /// See [`Backend::sleep`].

@@ -15,7 +15,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::method::Method;
-use roundel_base::call::{Call, Reply};
 use roundel_base::program::Program;
 use roundel_wire::jsonrpc::Code;
 
@@ -23,7 +22,7 @@ use crate::certificate::{Authority, is_local};
 use crate::context::CallContext;
 use crate::method::{Outcome, Part};
 use crate::setting::{Setting, Table};
-use crate::{Failure, Service, Topic, methods, params};
+use crate::{Failure, Service, Topic, methods, online_others, params};
 
 /// The time in which the other boards learn of a new authority, or tell of an older one.
 const SPREAD_TIME: Duration = Duration::from_secs(1);
@@ -88,20 +87,11 @@ impl RingAuthority<'_> {
     /// Returns the self-signed certificates that the online boards still present.
     async fn old_certificates(&self, authority: &Authority) -> Result<Vec<Vec<u8>>, Failure> {
         let (service, overview) = (self.0, self.0.overview().await?);
-        let others = overview.members.iter();
-        let others =
-            others.filter(|it| it.alive && it.id != overview.id && authority.keeps(&it.id));
-        let calls = Vec::from_iter(others.map(|it| {
-            service.board.call(Call::Relay {
-                dest: it.id,
-                request: Topic::Certificate.request(&[]).into(),
-            })
-        }));
+        let others = online_others(&overview).filter(|it| authority.keeps(&it.id));
+        let request = || Topic::Certificate.request(&[]).into();
+        let calls = Vec::from_iter(others.map(|it| service.board.relay(it.id, request())));
         let replies = join_all(calls).await.into_iter();
-        let answers = replies.filter_map(|reply| match reply {
-            Ok(Reply::Relayed(answer)) => serde_json::from_slice(&answer?).ok(),
-            _ => None,
-        });
+        let answers = replies.filter_map(|answer| serde_json::from_slice(&answer?).ok());
         let own = self.old_certificate();
         let own = own.filter(|_| authority.keeps(&overview.id));
         Ok(own.into_iter().chain(answers).collect())

@@ -26,7 +26,7 @@ use futures_util::future::join_all;
 use rustls::sign::CertifiedKey;
 use tokio::sync::{Notify, watch};
 
-use roundel_base::call::{Call, CallError, Overview, Reply};
+use roundel_base::call::{CallError, Overview};
 use roundel_base::owner::Credential;
 use roundel_base::program::Program;
 use roundel_base::sync::lock;
@@ -37,10 +37,10 @@ pub use upkeep::run;
 
 use self::authority::RingAuthority;
 use self::setting::{Certificate, LocalCertificate, ring_host};
-use crate::Service;
 use crate::Topic;
 use crate::certificate::{Authority, is_local};
 use crate::setting::Setting;
+use crate::{Service, online_others};
 
 /// The ring's name in mDNS.
 const LOCAL_NAME: &str = "roundel.local";
@@ -257,21 +257,10 @@ impl<'a> Failover<'a> {
 
     /// Sends a request to the other online members, and returns their answers.
     async fn ask_members(&self, overview: &Overview, request: Bytes) -> Vec<Bytes> {
-        let others = overview
-            .members
-            .iter()
-            .filter(|it| it.alive && it.id != overview.id);
-        let calls = others.take(BOARDS_MAX).map(|it| Call::Relay {
-            dest: it.id,
-            request: request.clone(),
-        });
-        let calls = Vec::from_iter(calls.map(|it| self.service.board.call(it)));
-        let replies = join_all(calls).await.into_iter();
-        let answer = |reply| match reply {
-            Ok(Reply::Relayed(answer)) => answer,
-            _ => None,
-        };
-        replies.filter_map(answer).collect()
+        let others = online_others(overview).take(BOARDS_MAX);
+        let calls = others.map(|it| self.service.board.relay(it.id, request.clone()));
+        let replies = join_all(Vec::from_iter(calls)).await;
+        replies.into_iter().flatten().collect()
     }
 
     /// Stores or removes a setting in the board's own name.

@@ -8,6 +8,7 @@ use roundel_base::outsider::OtherRing;
 
 use super::Health;
 use super::report::Report;
+use crate::online_others;
 use roundel_base::health::{Board, OUTAGE};
 use roundel_base::health::{Membership, Waiter};
 
@@ -54,11 +55,7 @@ pub(super) fn add_own(report: &mut Report) {
         Activity::Out => Membership::Revoked,
         Activity::Waits(Wait::Acceptance) => Membership::LacksKey,
         _ if overview.admission.is_asking => {
-            let others = overview
-                .members
-                .iter()
-                .filter(|it| it.alive && it.id != overview.id);
-            let companions = others.map(Board::of).collect();
+            let companions = online_others(overview).map(Board::of).collect();
             return report.add(Membership::Asking {
                 companions,
                 is_left_behind: overview.admission.is_left_behind,

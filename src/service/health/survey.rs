@@ -10,12 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use roundel_base::call::{Call, Overview, Reply};
+use roundel_base::call::Overview;
 use roundel_base::id::Id;
 
 use super::Health;
-use crate::Topic;
 use crate::race;
+use crate::{Topic, online_others};
 use roundel_base::health::{Board, Reader};
 use roundel_base::health::{Problem, Relayed, System};
 
@@ -149,14 +149,10 @@ impl Health<'_> {
         if !(is_small || was_low || is_short || has_credential()) {
             return;
         }
-        let others = overview
-            .members
-            .iter()
-            .filter(|it| it.alive && it.id != overview.id);
+        let others = online_others(overview);
         for dest in Vec::from_iter(others.map(|it| it.id).take(BOARDS_MAX)) {
             let request = Topic::Health.request(&[room.is_ample.into()]).into();
-            let reply = self.service.board.call(Call::Relay { dest, request }).await;
-            if let Ok(Reply::Relayed(Some(answer))) = reply
+            if let Some(answer) = self.service.board.relay(dest, request).await
                 && let Ok(theirs) = serde_json::from_slice::<Observations>(&answer)
             {
                 self.merge_key_outcomes(&theirs.key_uses);

@@ -220,14 +220,9 @@ impl Service {
         let notation = Notation::of_body(fields);
         let member = has_document.then(|| notation.digest_member(&request.body));
         match (&fields.authorization, member.flatten()) {
-            (None, None) if self.is_owner(request, fields) => Ok(Principal {
-                key_changes: Default::default(),
-                caller: Caller::Owner,
-                seal: None,
-                waits: true,
-                from: request.from.ip(),
-                token: TokenLifetime::default(),
-            }),
+            (None, None) if self.is_owner(request, fields) => {
+                Ok(Principal::new(Caller::Owner, request.from.ip()))
+            }
             (None, None) => Ok(self.identify_by_address(request)),
             (Some(_), Some(_)) => refuse(
                 401,
@@ -269,14 +264,7 @@ impl Service {
                 on_link: is_local(request) || (policy.on_link)(request.from.ip().to_canonical()),
             },
         };
-        Principal {
-            key_changes: Default::default(),
-            caller,
-            seal: None,
-            waits: true,
-            from: request.from.ip(),
-            token: TokenLifetime::default(),
-        }
+        Principal::new(caller, request.from.ip())
     }
 
     fn identify_by_key(
@@ -304,20 +292,18 @@ impl Service {
         let now = (self.env().entrance.now)().time;
         let mut admission = lock(&self.shared.admission);
         let replaced_key = keys.replaced(Some(presented.kid));
+        let caller = replaced_key.map_or(Caller::Member, |_| Caller::Token(Scope::Write));
         match admission.admit(now, keyring, &presented, &head, digest) {
             Ok(signer) => Ok(Principal {
-                key_changes: Default::default(),
-                caller: replaced_key.map_or(Caller::Member, |_| Caller::Token(Scope::Write)),
                 seal: Some(Arc::new(Seal {
                     signer,
                     credentials: presented,
                 })),
-                waits: true,
-                from: request.from.ip(),
                 token: TokenLifetime {
                     replaced_key,
                     ..TokenLifetime::default()
                 },
+                ..Principal::new(caller, request.from.ip())
             }),
             Err(_) => refuse(401, INVALID_CREDENTIALS),
         }
@@ -338,16 +324,12 @@ impl Service {
         }
         let (id, expires) = Token::lifetime(token);
         Ok(Principal {
-            key_changes: Default::default(),
-            caller,
-            seal: None,
-            waits: true,
-            from: request.from.ip(),
             token: TokenLifetime {
                 id,
                 expires,
                 replaced_key: keys.replaced(Token::kid_of(token)),
             },
+            ..Principal::new(caller, request.from.ip())
         })
     }
 

@@ -51,15 +51,6 @@ struct Reply<'a> {
     data: &'a RawValue,
 }
 
-/// The data of an error reply.
-#[derive(Serialize)]
-struct ErrorData<'a> {
-    code: i64,
-    message: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<&'a RawValue>,
-}
-
 impl Service {
     /// Handles a ring message.
     pub(super) async fn handle_ring_message(&self, request: &Request, caller: Caller) -> Answer {
@@ -167,12 +158,7 @@ impl Service {
             Err(failure) => {
                 let not_found = failure.code == Code::NotFound.number();
                 let status = if not_found { "not-found" } else { "error" };
-                let error = ErrorData {
-                    code: failure.code,
-                    message: &failure.message,
-                    data: failure.data.as_deref(),
-                };
-                let data = to_raw_value(&error).map(Cow::Owned);
+                let data = to_raw_value(failure).map(Cow::Owned);
                 (status, failure.status(), data)
             }
         };

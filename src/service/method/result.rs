@@ -96,6 +96,7 @@ pub fn texts(values: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
     values.into_iter().map(|it| it.to_string()).collect()
 }
 
-pub(super) fn millis(duration: Duration) -> u64 {
+/// Returns whole milliseconds, as results count them.
+pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -301,10 +301,8 @@ async fn echo(_: &Environment, params: Box<RawValue>, _: &CallContext) -> Outcom
 }
 
 async fn get_node_state(calls: Calls<'_>, (): (), context: &CallContext) -> Outcome<NodeState> {
-    Ok(NodeState::new(
-        calls.env(),
-        &*calls.overview(context).await?,
-    ))
+    let overview = calls.overview(context).await?;
+    Ok(NodeState::new(calls.env(), &overview))
 }
 
 async fn get_cluster_state(
@@ -312,10 +310,8 @@ async fn get_cluster_state(
     (): (),
     context: &CallContext,
 ) -> Outcome<ClusterState> {
-    Ok(ClusterState::new(
-        calls.env(),
-        &*calls.overview(context).await?,
-    ))
+    let overview = calls.overview(context).await?;
+    Ok(ClusterState::new(calls.env(), &overview))
 }
 
 async fn get_network_state(

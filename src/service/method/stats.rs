@@ -105,8 +105,6 @@ impl NodeStats {
 }
 
 async fn get_node_stats(calls: Calls<'_>, (): (), context: &CallContext) -> Outcome<NodeStats> {
-    Ok(NodeStats::new(
-        calls.env(),
-        &*calls.overview(context).await?,
-    ))
+    let overview = calls.overview(context).await?;
+    Ok(NodeStats::new(calls.env(), &overview))
 }

@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::access::Caller;
-use roundel_base::call::{Call, MemberView, Overview, Reply};
+use roundel_base::call::{MemberView, Overview};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::sync::lock;
@@ -25,10 +25,10 @@ use super::format::{Event, Format, Undelivered};
 use super::ledger::Ledger;
 use super::problem::Problems;
 use super::{FallbackTargets, Notifier};
-use crate::Topic;
 use crate::health::Report;
 use crate::program::device::Post;
 use crate::race;
+use crate::{Topic, online_others};
 use roundel_base::health::Access;
 use roundel_base::health::{Board, OUTAGE};
 
@@ -165,14 +165,8 @@ impl Notifier<'_> {
     async fn ask(&self, dest: Id, wants_problems: bool) -> Option<Problems> {
         let mut request = Topic::Notifications.request(&[]);
         serde_json::to_writer(&mut request, &(&*self.ledger(), wants_problems)).ok()?;
-        let call = self.service.board().call(Call::Relay {
-            dest,
-            request: request.into(),
-        });
-        let reply = race(call, self.service.sleep(limit::RELAY_TIME_MAX)).await?;
-        let Ok(Reply::Relayed(Some(answer))) = reply else {
-            return None;
-        };
+        let call = self.service.board().relay(dest, request.into());
+        let answer = race(call, self.service.sleep(limit::RELAY_TIME_MAX)).await??;
         let report: Answer = serde_json::from_slice(&answer).ok()?;
         self.merge(report.ledger);
         report
@@ -310,10 +304,7 @@ fn may_be_unplugged(report: &Report) -> bool {
 
 /// Remembers the targets while the board has them, and supplies them once its disk has failed.
 fn use_fallback(kept: &mut Vec<Target>, definitions: &mut Definitions, overview: &Overview) {
-    let has_peer = overview
-        .members
-        .iter()
-        .any(|it| it.alive && it.id != overview.id);
+    let has_peer = online_others(overview).next().is_some();
     if overview.health.store == "diskless" && !has_peer && definitions.is_empty() {
         return definitions.targets.clone_from(kept);
     }

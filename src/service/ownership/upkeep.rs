@@ -142,9 +142,9 @@ impl Ownership<'_> {
     /// Returns whether the member is ready. An earlier release answers with an error.
     async fn close_member(&self, dest: Id) -> bool {
         let request = Topic::Ownership.request(&[]).into();
-        let call = self.0.board.call(Call::Relay { dest, request });
+        let call = self.0.board.relay(dest, request);
         let reply = race(call, self.0.sleep(PERIOD)).await;
-        matches!(reply, Some(Ok(Reply::Relayed(Some(answer)))) if answer == READY)
+        matches!(reply, Some(Some(answer)) if answer == READY)
     }
 
     fn is_on_trial(&self) -> bool {

@@ -19,6 +19,7 @@ use roundel_base::program::{Kind, Namespace, On, Program, Split};
 use roundel_proto::schedule::zone;
 use roundel_script::Realm;
 
+use crate::method::result::is_default;
 use crate::setting::{PublishedPrefix, Setting, Table};
 
 /// Precedes the listed id of a limited token.
@@ -34,14 +35,14 @@ pub(super) struct Script {
     /// The time limit of a run, in milliseconds.
     pub(super) timeout: u64,
     /// Whether several runs may execute at once.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) parallel: bool,
     /// The scope that a caller needs.
     pub(super) scope: Scope,
     /// The scope of a run regardless of its caller; `None` to use the caller's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) grant: Option<Scope>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) paused: bool,
     /// Identifies the compiled code by the definition's name and version.
     #[serde(skip)]
@@ -62,7 +63,7 @@ pub(super) struct Rule {
     pub(super) zone: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) weekdays: Option<Vec<String>>,
-    #[serde(rename = "loop", default, skip_serializing_if = "is_false")]
+    #[serde(rename = "loop", default, skip_serializing_if = "is_default")]
     pub(super) again: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) prefix: Option<String>,
@@ -71,13 +72,13 @@ pub(super) struct Rule {
     pub(super) bucket: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) event: Option<String>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) sweep: bool,
     /// The trigger runs for every change of a key, not only the newest.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) each: bool,
     /// The trigger also runs when the lease of a key expires.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) expired: bool,
     /// The method to call; `None` to run only the rule's routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,11 +87,11 @@ pub(super) struct Rule {
     pub(super) params: Option<Box<RawValue>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) dest: Option<String>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) retry: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) split: Option<String>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) paused: bool,
 }
 
@@ -131,9 +132,9 @@ pub(super) struct Route {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) params: Option<BTreeMap<String, String>>,
     /// The order in which the routes of a source run. Unlike a version, it survives a pause.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) rank: u64,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) paused: bool,
 }
 
@@ -150,7 +151,7 @@ pub(super) struct Alias {
     pub(super) method: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) defaults: Option<Box<RawValue>>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) paused: bool,
 }
 
@@ -171,7 +172,7 @@ pub struct Device {
     /// Headers sent with each request. They may contain secrets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) paused: bool,
     /// The account for Digest or Basic authentication. It comes with `password`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -465,14 +466,6 @@ impl Catalog {
 
 pub(super) fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Option<T> {
     serde_json::from_str(text).ok()
-}
-
-fn is_zero(value: &u64) -> bool {
-    *value == 0
-}
-
-fn is_false(value: &bool) -> bool {
-    !value
 }
 
 #[cfg(test)]

@@ -18,6 +18,18 @@ struct KeyChange<'a> {
     is_removed: bool,
 }
 
+impl<'a> KeyChange<'a> {
+    /// Returns a put, or without a value a removal.
+    fn new(key: &'a Key, version: Version, value: Option<&'a Value>) -> Self {
+        KeyChange {
+            key,
+            version,
+            value,
+            is_removed: value.is_none(),
+        }
+    }
+}
+
 impl Service {
     /// Returns whether any trigger watches keys.
     pub fn has_triggers(&self) -> bool {
@@ -106,17 +118,11 @@ fn detached(value: &Value) -> Value {
 }
 
 fn step_change(step: &Step, version: Version, existed: bool) -> Option<KeyChange<'_>> {
-    let (key, value) = match step {
-        Step::Put(key, value, _) => (key, Some(value)),
-        Step::Remove(key) if existed => (key, None),
-        Step::Remove(_) | Step::Get(_) => return None,
-    };
-    Some(KeyChange {
-        key,
-        version,
-        value,
-        is_removed: value.is_none(),
-    })
+    match step {
+        Step::Put(key, value, _) => Some(KeyChange::new(key, version, Some(value))),
+        Step::Remove(key) if existed => Some(KeyChange::new(key, version, None)),
+        Step::Remove(_) | Step::Get(_) => None,
+    }
 }
 
 fn step_changes<'a>(
@@ -170,22 +176,12 @@ fn changed_keys<'a>(call: &'a Call, reply: &'a Reply) -> Vec<KeyChange<'a>> {
             &Reply::Written {
                 version, existed, ..
             },
-        ) => {
-            let one = |key, value: Option<&'a Value>| {
-                Some(KeyChange {
-                    key,
-                    version,
-                    value,
-                    is_removed: value.is_none(),
-                })
-            };
-            Vec::from_iter(match call {
-                Call::Put { key, value, .. } => one(key, Some(value)),
-                Call::Remove { key, .. } if existed => one(key, None),
-                Call::Strong(StrongCall::Write { step, .. }) => step_change(step, version, existed),
-                _ => None,
-            })
-        }
+        ) => Vec::from_iter(match call {
+            Call::Put { key, value, .. } => Some(KeyChange::new(key, version, Some(value))),
+            Call::Remove { key, .. } if existed => Some(KeyChange::new(key, version, None)),
+            Call::Strong(StrongCall::Write { step, .. }) => step_change(step, version, existed),
+            _ => None,
+        }),
         (
             Call::Mutate { key, .. },
             Reply::Mutated {
@@ -194,12 +190,7 @@ fn changed_keys<'a>(call: &'a Call, reply: &'a Reply) -> Vec<KeyChange<'a>> {
                 is_changed: true,
                 ..
             },
-        ) => vec![KeyChange {
-            key,
-            version: *version,
-            value: value.as_ref(),
-            is_removed: value.is_none(),
-        }],
+        ) => vec![KeyChange::new(key, *version, value.as_ref())],
         (
             Call::Strong(StrongCall::Transact(transaction)),
             Reply::Strong(StrongReply::Done {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use serde_json::json;
 
 use roundel_base::access::{Caller, Scope};
-use roundel_base::call::{Call, Reply};
+use roundel_base::call::Call;
 use roundel_base::health::{Refusal, SecretKind};
 use roundel_base::limit;
 use roundel_base::object::{BucketName, FileCall};
@@ -246,12 +246,9 @@ async fn call_other_boards<T: DeserializeOwned>(
     others.remove(&service.env().id);
     for dest in others {
         let request = request.emit().into();
-        if let Ok(Reply::Relayed(Some(reply))) =
-            service.board.call(Call::Relay { dest, request }).await
-            && let Ok(Response {
-                outcome: Ok(result),
-                ..
-            }) = Response::parse(&reply)
+        if let Some(reply) = service.board.relay(dest, request).await
+            && let Ok(response) = Response::parse(&reply)
+            && let Ok(result) = response.outcome
         {
             results.extend(serde_json::from_str::<T>(result.text()));
         }

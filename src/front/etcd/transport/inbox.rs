@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 
+use roundel_base::strong::etcd::EtcdError;
 use roundel_service::quota::RequestMemory;
 use roundel_service::race;
 use roundel_service::stream::{BodyError, Pieces};
@@ -108,7 +109,7 @@ impl From<DecodeError> for RpcError {
     fn from(error: DecodeError) -> Self {
         // Clients recognise these two by etcd's texts.
         let message = match error {
-            DecodeError::TooLarge => return RpcError::request_too_large(),
+            DecodeError::TooLarge => return EtcdError::RequestTooLarge.into(),
             DecodeError::TooManyParts => "etcdserver: too many operations in txn request",
             _ => return RpcError::new(error.code(), error.to_string()),
         };

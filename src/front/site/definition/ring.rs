@@ -15,6 +15,7 @@ use roundel_base::site::{CopyProblem, Share, SiteName};
 use roundel_offsite::KeyFile;
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
+use roundel_service::method::result::is_default;
 use roundel_service::program::slot;
 
 use super::offer::Offer;
@@ -166,10 +167,6 @@ const OFFER_SLOT: &str = "offer";
 
 pub(crate) fn ring_slot(site: &SiteName, name: &str) -> Slot {
     slot(Kind::Copy, &format!("{site}/{name}"))
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// Returns a number that depends only on a text.

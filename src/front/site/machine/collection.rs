@@ -337,3 +337,14 @@ pub(super) fn describe(key: &str, file: &Object) -> Description {
         parts: parts.filter(|_| file.upload.is_some()).collect(),
     }
 }
+
+/// Returns the head of a file in an encrypted listing, as it was before encryption.
+pub(super) fn plain_head(entry: &roundel_offsite::Entry) -> Head {
+    Head {
+        key: entry.name.clone(),
+        size: entry.size,
+        etag: entry.etag(),
+        time_ms: entry.time_ms,
+        metadata_bytes: metadata_bytes(&entry.metadata) as u16,
+    }
+}

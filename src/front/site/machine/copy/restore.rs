@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use roundel_base::object::metadata_bytes;
 use roundel_base::site::CopyProblem;
 use roundel_offsite::{Cipher, Entry, Root};
 use roundel_proto::object::{ObjectError, Ring};
@@ -14,7 +13,7 @@ use roundel_proto::object::{ObjectError, Ring};
 use super::compare::Wanted;
 use super::keeper::KeptState;
 use super::{Outcome, Pass, Stop};
-use crate::machine::collection::{Collection, bounds};
+use crate::machine::collection::{Collection, bounds, plain_head};
 use crate::wire::{Head, Origin, When};
 
 impl<R: Ring> Pass<'_, R> {
@@ -155,7 +154,7 @@ impl<R: Ring> Pass<'_, R> {
                     let key = entry.object_key(&kept.cipher, page.tag);
                     wanted.push(Wanted {
                         listed: Some(Box::new((entry.clone(), key))),
-                        ..Wanted::new(head_of(entry), None)
+                        ..Wanted::new(plain_head(&entry), None)
                     });
                 }
             }
@@ -253,15 +252,5 @@ impl<R: Ring> Pass<'_, R> {
             }
         }
         Ok(())
-    }
-}
-
-fn head_of(entry: Entry) -> Head {
-    Head {
-        etag: entry.etag(),
-        size: entry.size,
-        time_ms: entry.time_ms,
-        metadata_bytes: metadata_bytes(&entry.metadata) as u16,
-        key: entry.name,
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use roundel_base::object::{Object, metadata_bytes};
+use roundel_base::object::Object;
 use roundel_offsite::{
     ContentId, Domain, Entry, FOLDER, Name, PageRef, Root, Span, Tag, encrypted_size,
 };
@@ -12,7 +12,7 @@ use roundel_proto::object::{ObjectError, Ring};
 
 use super::prepare::blocks_of;
 use super::{Encrypted, Memory, Served};
-use crate::machine::collection::{Answer, compare, refusal, wanted_range};
+use crate::machine::collection::{Answer, compare, plain_head, refusal, wanted_range};
 use crate::wire::{Chunk, Description, HEADS_MAX, Head, Refusal, Request};
 
 /// The keys after one, and up to another.
@@ -284,16 +284,6 @@ fn head(name: Name, size: u64, time_ms: u64) -> Head {
         etag: name.id().to_string(),
         time_ms,
         metadata_bytes: 0,
-    }
-}
-
-fn plain_head(entry: &Entry) -> Head {
-    Head {
-        key: entry.name.clone(),
-        size: entry.size,
-        etag: entry.etag(),
-        time_ms: entry.time_ms,
-        metadata_bytes: metadata_bytes(&entry.metadata) as u16,
     }
 }
 
