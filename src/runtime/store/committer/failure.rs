@@ -21,8 +21,6 @@ const REOPENING_PAUSE: Duration = Duration::from_millis(100);
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the store's directory is checked.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval at which free memory is returned. An idle allocator would keep it.
-const TRIM_INTERVAL: Duration = Duration::from_secs(20);
 /// Delay before a failed probe is repeated. Meanwhile the board tells its ring.
 const REPROBE_DELAY: Duration = Duration::from_secs(1);
 
@@ -33,10 +31,8 @@ impl Committer {
             return;
         }
         self.next_watch = Some(now + WATCH_INTERVAL);
-        if now >= self.next_trim {
-            self.next_trim = now + TRIM_INTERVAL;
-            crate::allocator::give_back_pages();
-        }
+        // The allocator would keep the buffers of a transfer until it is busy again.
+        crate::allocator::give_back_pages();
         self.resume_if_space();
         let (prober, state) = (&self.shared.prober, self.shared.status().state);
         if prober.run(Probe::Space).is_ok() && state == State::Open {

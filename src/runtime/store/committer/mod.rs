@@ -65,7 +65,6 @@ pub(super) struct Committer {
     next_watch: Option<Instant>,
     /// The link count of the directory of the blocks at the last check: one for each subdirectory.
     directory_links: u64,
-    next_trim: Instant,
     /// The sequence number in the file `committed`.
     recorded: Option<u64>,
     /// The bytes of files when that number was last put into a name.
@@ -98,7 +97,6 @@ impl Committer {
             rolled_back: false,
             marked_used: false,
             directory_links: 0,
-            next_trim: Instant::now(),
             next_watch: None,
             recorded: None,
             named_at: None,
