@@ -205,8 +205,8 @@ fn action_of(args: &Args) -> Option<Value> {
 /// Shows what `--accept` would delete on each board, and asks.
 async fn confirm_deletion(client: &mut Client) -> Result<(), Failure> {
     for board in client.fetch::<DataState>("check_data").await?.boards {
-        let records = counted(board.set_aside, "record");
-        let kept = match (board.reason, board.damage_found) {
+        let records = counted(board.set_aside.unwrap_or(0), "record");
+        let kept = match (board.reason, board.damage_found.unwrap_or(0)) {
             (Some(reason), _) => format!("unknown, because {reason}"),
             (None, 0) => format!("{records} set aside"),
             (None, _) => format!(
@@ -243,7 +243,7 @@ async fn wait(client: &mut Client, started: &DataState) -> Result<(), Failure> {
         let busy = state
             .boards
             .iter()
-            .filter(|it| it.busy && it.state != "failed");
+            .filter(|it| it.busy == Some(true) && it.state != "failed");
         if let Some(percent) = busy.map(|it| it.percent.unwrap_or(0)).min() {
             line.show(&format!(
                 "checking: {percent} % (the boards go on after Ctrl-C)"
@@ -283,15 +283,15 @@ fn print(state: &DataState, out: &mut Out) -> Result<(), Failure> {
             escaped(&board.state),
             known(date(board.verified_ms)),
             board.percent.map_or("-".to_owned(), |it| format!("{it} %")),
-            known(board.damage_found.to_string()),
-            known(board.set_aside.to_string()),
+            known(board.damage_found.unwrap_or(0).to_string()),
+            known(board.set_aside.unwrap_or(0).to_string()),
         ]);
     }
     writeln!(out, "{}", table(&header, rows, out.paint).trim_end())?;
     let problems = state
         .boards
         .iter()
-        .flat_map(|it| &it.problems)
+        .flat_map(|it| it.problems.iter().flatten())
         .map(|it| escaped(it));
     let problems: std::collections::BTreeSet<String> = problems.chain(unknown(state)).collect();
     for problem in problems.into_iter().chain(kept(state)) {

@@ -77,16 +77,20 @@ pub struct DataState {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BoardState {
-    pub busy: bool,
-    pub damage_found: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub busy: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub damage_found: Option<u64>,
     pub id: String,
     pub kept: Option<String>,
     pub name: String,
     pub percent: Option<u8>,
-    pub problems: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problems: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    pub set_aside: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<u64>,
     pub state: String,
     pub verified_ms: Option<u64>,
 }
@@ -250,15 +254,15 @@ fn board_row(board: &BoardData) -> BoardState {
         .iter()
         .find(|it| matches!(it, Finding::Kept(..)));
     BoardState {
-        busy: data.is_busy,
-        damage_found: data.damage_count,
+        busy: Some(data.is_busy),
+        damage_found: Some(data.damage_count),
         id,
         kept: kept.map(text),
         name: name.clone(),
         percent: data.scrub_percent,
-        problems: problems.collect(),
+        problems: Some(problems.collect()),
         reason: None,
-        set_aside: data.aside_count,
+        set_aside: Some(data.aside_count),
         state: state.into(),
         verified_ms: data.verified_ms,
     }

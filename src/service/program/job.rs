@@ -15,7 +15,8 @@ use crate::method::{Outcome, Raw};
 use crate::{Service, methods, params};
 
 methods! {
-    /// Runs JavaScript once. Requires an authenticated caller.
+    /// Runs JavaScript once, and returns the value of its last statement. Requires an authenticated
+    /// caller.
     post_job: Write, Ring, Reads, Plain;
     /// Shows recent script runs on this board and their output.
     get_script_log: Write, Ring, Reads, Plain;
