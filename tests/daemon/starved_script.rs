@@ -1,7 +1,6 @@
 //! Scripts whose workers crash, cannot start, or run out of memory, queue or processor time.
 
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -395,7 +395,7 @@ fn with_tables(text: &str) -> String {
         let called = unlisted.extract_if(.., |it| {
             paragraph.starts_with("```sh") && is_called(it.name)
         });
-        match String::from_iter(called.map(|it| table_row(it))) {
+        match String::from_iter(called.map(table_row)) {
             rows if rows.is_empty() => paragraph.to_owned(),
             rows => format!("{HEAD}{rows}\n{paragraph}"),
         }
