@@ -6,7 +6,7 @@
 //! A ring that has just lost a board may be unable to store anything, so nothing is written at the
 //! revocation. Each definition names the cluster key under which it was stored, and all under an
 //! earlier key are exposed. Two records preserve that evidence before it is lost:
-//! [`ExposedKeys`] before the next rotation, and [`ExposedValues`] with the next change of the
+//! `ExposedKeys` before the next rotation, and `ExposedValues` with the next change of the
 //! program or the password. A recorded value stays exposed wherever it is set again.
 
 use std::collections::{BTreeMap, BTreeSet};

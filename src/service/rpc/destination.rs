@@ -137,7 +137,7 @@ impl Rpc<'_> {
         service.rpc().run_on_boards(request, context).await
     }
 
-    /// As [`Service::dispatch`], boxed for recursive callers.
+    /// As [`Rpc::dispatch`], boxed for recursive callers.
     pub(crate) fn dispatch_boxed<'a>(
         &'a self,
         request: Request<'a>,
