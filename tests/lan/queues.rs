@@ -15,7 +15,7 @@ use crate::zre_load::{self, LOG_PORT};
 /// Port on which the attacker accepts connections and never reads.
 const SINK_PORT: u16 = 9_000;
 
-/// More than the whole executable of a release, which has about 15 MB.
+/// More than the resident code of a release, which is about 15 MB.
 const SHIPPED_CODE_BYTES: u64 = 20 << 20;
 
 /// Returns the peak of the resident memory, with the code of a release in place of this build's.
