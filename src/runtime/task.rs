@@ -1,4 +1,4 @@
-//! What the event loops of several tasks share: an optional deadline, and an orderly stop.
+//! An optional deadline and an orderly stop, for the event loops of tasks.
 
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;

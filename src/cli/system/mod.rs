@@ -1,4 +1,4 @@
-//! What the verbs need of this machine: its clock, random numbers, private files and a prompt for
+//! Access to the local machine: its clock, random numbers, private files and a prompt for
 //! secrets.
 
 pub(crate) mod private;

@@ -157,7 +157,7 @@ pub struct Buckets {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Gaps {
-    /// It comes from the only board left.
+    /// The listing comes from the only board that is online.
     #[serde(skip_serializing_if = "is_default")]
     pub degraded: bool,
     /// This board hides files that it does not have whole.
