@@ -205,9 +205,11 @@ fn read_only_file_system_stops_puts_and_is_reported() {
         );
         assert_reported(&board, &store);
         assert!(board.is_running());
+        // The board restarts without its disk, which drops a request that it has just accepted.
         until("the board reads the disk", READY_TIME_MAX * 2, || {
-            let read = board.call("get", json!({"key": "before"}));
-            read.map_err(|it| it.to_string())
+            let read = board.client().try_call("get", json!({"key": "before"}));
+            read.map_err(|it| it.to_string())?
+                .map_err(|it| it.to_string())
         });
         assert_holds(&board, "before");
         kill_board(board);
