@@ -98,12 +98,16 @@ impl Key {
         self.cell().start()
     }
 
-    /// Returns the cell that contains the SHA-256 of the key.
+    /// Returns the cell that contains the SHA-256 of the key. A segment of readings is in the cell
+    /// of its client's key.
     pub fn cell(&self) -> Cell {
         if let Ok(number) = u16::try_from(self.cell.load(Relaxed)) {
             return Cell(number);
         }
-        let cell = Cell::of(&Id::of(&self.to_bytes()));
+        let cell = Cell::of(&match super::reading::segment::client_key(self) {
+            Some(text) => Id::of(text.as_bytes()),
+            None => Id::of(&self.to_bytes()),
+        });
         self.cell.store(cell.0.into(), Relaxed);
         cell
     }
@@ -215,6 +219,16 @@ impl Value {
     pub fn bytes(&self) -> &Bytes {
         match self {
             Value::Json(bytes) | Value::Binary(bytes) => bytes,
+        }
+    }
+
+    /// Copies the value, so that it does not keep the buffer of its request or frame alive.
+    #[must_use]
+    pub fn detached(&self) -> Value {
+        let bytes = Bytes::copy_from_slice(self.bytes());
+        match self {
+            Value::Json(_) => Value::Json(bytes),
+            Value::Binary(_) => Value::Binary(bytes),
         }
     }
 }

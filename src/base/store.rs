@@ -45,6 +45,8 @@ pub const META_OTHERS: &str = "others";
 pub const META_RAISED: &str = "raised";
 /// Like [`META_RAISED`], for store format 4.
 pub const META_HISTORY: &str = "history";
+/// Like [`META_RAISED`], for store format 5.
+pub const META_READINGS: &str = "readings";
 /// Meta name of the removed boards that may return with files.
 pub const META_AWAITED: &str = "awaited";
 /// The damage marker of a store that lacks data but holds nothing stale: a table could not be read,

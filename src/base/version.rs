@@ -46,7 +46,7 @@ pub struct Version {
     /// The causal timestamp of the write.
     pub stamp: Stamp,
     /// The board that issued the timestamp; breaks ties. A merged record has its
-    /// [`Summary`](super::merge::Summary) here.
+    /// [`Summary`](super::merge::Summary) here, and an expiring one its [deadline](super::expiry).
     pub node: Id,
 }
 

@@ -19,7 +19,7 @@ use super::supervisor::{CaughtSignal, Event, GRACE, Launch, Signals, Supervisor}
 use roundel_base::strong::request::Revision;
 use roundel_base::text::counted;
 use roundel_base::version::Version;
-use roundel_service::method::watch::{Change, Changes};
+use roundel_service::follow::{Change, Changes};
 
 /// Arguments of `roundel watch`.
 #[derive(Debug, clap::Args)]

@@ -110,11 +110,13 @@ pub(super) fn send_outgoing(
     }
 }
 
-/// Runs the upkeep of backups and of the trash, which a ring without files never wakes.
+/// Runs the upkeep of backups, the trash and old readings, which a ring that is not raised never
+/// wakes.
 pub(super) async fn keep_files(service: Service, mut raised: watch::Receiver<bool>) {
     if raised.wait_for(|has_files| *has_files).await.is_ok() {
         tokio::join!(
             Box::pin(roundel_service::backup::run(service.clone())),
+            Box::pin(roundel_service::reading::age_readings(service.clone())),
             Box::pin(roundel_service::keep_histories(service)),
         );
     }

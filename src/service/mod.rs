@@ -22,6 +22,8 @@
 //! | [`call`] | the typed entry: authorisation, request counter, audit log, triggers |
 //! | [`quota`] | limits on memory and work, for each source address and in total |
 //! | `backup` | the backups in the ring, and whether they can run |
+//! | [`follow`] | the current values below a prefix, and then their changes |
+//! | [`reading`] | the history of keys: its settings, queries and removal |
 //! | `notify` | notifications of problems |
 //! | [`front`] | what a front end registers |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions |
@@ -65,6 +67,7 @@ pub mod exchange;
 pub mod failover;
 mod failure;
 pub mod file;
+pub mod follow;
 pub mod front;
 pub mod health;
 pub mod http;
@@ -78,6 +81,7 @@ pub mod ownership;
 pub mod principal;
 pub mod program;
 pub mod quota;
+pub mod reading;
 mod registry;
 pub mod relay;
 pub mod rpc;
@@ -205,7 +209,9 @@ const METHODS: &[&[Method]] = &[
     method::bucket::METHODS,
     method::merge::METHODS,
     method::transaction::METHODS,
-    method::watch::METHODS,
+    follow::METHODS,
+    reading::METHODS,
+    reading::query::METHODS,
     method::strong::METHODS,
     file::method::METHODS,
     file::bucket::METHODS,

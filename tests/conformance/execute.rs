@@ -120,6 +120,7 @@ fn put(key: &str, bytes: usize) -> Call {
         key: Key::new(key).unwrap(),
         value: Value::Binary(vec![0xff; bytes].into()),
         consistency: Consistency::Quorum,
+        ttl_s: None,
     }
 }
 

@@ -86,6 +86,7 @@ impl State {
             acks: 1,
             hinted: 0,
             degraded: false,
+            is_buffered: false,
         };
         Ok(Some(match call {
             Call::Put { key, value, .. } => {

@@ -105,6 +105,7 @@ fn one_of_each(hello: Hello) -> Vec<Message> {
             patient: false,
             hint: true,
             item: item(),
+            segment: None,
         }),
         Message::WriteAck {
             operation,

@@ -52,6 +52,7 @@ impl World {
             key: Key::new(key).expect("a key"),
             value: Value::Json(Bytes::from(format!("{value:?}"))),
             consistency: Consistency::Quorum,
+            ttl_s: None,
         };
         self.request(index, put)
     }

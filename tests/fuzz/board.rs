@@ -81,6 +81,7 @@ fn call(step: &Step<'_>) -> Option<Call> {
             key,
             value,
             consistency,
+            ttl_s: None,
         },
         1 => Call::Get { key, consistency },
         2 => Call::Remove { key, consistency },

@@ -172,6 +172,7 @@ fn repeat_replica_write(times: u32) {
                 value: Some(Value::Json(Bytes::from_static(VALUE.as_bytes()))),
             },
         },
+        segment: None,
     });
     for _ in 0..times {
         let mut buffer = BytesMut::from(&black_box(&write).encode()[..]);
@@ -214,6 +215,7 @@ fn put_call(number: u32) -> Call {
         key: key(number),
         value: Value::Json(Bytes::from_static(VALUE.as_bytes())),
         consistency: Consistency::Quorum,
+        ttl_s: None,
     }
 }
 

@@ -168,6 +168,7 @@ fn clients_are_served_quickly_while_replicas_are_restored() {
             key: Key::new(&format!("client{i}")).unwrap(),
             value: Value::Json("1".into()),
             consistency: Consistency::Quorum,
+            ttl_s: None,
         };
         world.request(i % 3, put).unwrap();
         slowest = slowest.max(world.now.since(start));

@@ -63,6 +63,7 @@ impl Change {
                 key: Key::new(key).unwrap(),
                 value: Value::Json(id.to_string().into()),
                 consistency,
+                ttl_s: None,
             },
             Change::RemoveKey(key) => Call::Remove {
                 key: Key::new(key).unwrap(),

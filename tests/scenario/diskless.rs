@@ -384,6 +384,7 @@ fn restarted_diskless_board_never_reuses_a_stamp_with_an_unset_clock() {
                 key,
                 value: Value::Json("1".into()),
                 consistency: Consistency::Quorum,
+                ttl_s: None,
             };
             // Send the put from the moment of the start, until enough other boards are reachable.
             let until = world.now + SECOND * 10;

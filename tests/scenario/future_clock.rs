@@ -26,6 +26,7 @@ fn write_alone(world: &mut World, name: &str, value: Option<&str>) -> bool {
             key,
             value: Value::Json(format!("{value:?}").into()),
             consistency,
+            ttl_s: None,
         },
         None => Call::Remove { key, consistency },
     };

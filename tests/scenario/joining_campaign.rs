@@ -135,6 +135,7 @@ impl Home {
                     key: Key::new(&key).unwrap(),
                     value: Value::Json("1".into()),
                     consistency: Consistency::Quorum,
+                    ttl_s: None,
                 };
                 let is_done = succeeds(world, at, put);
                 self.acknowledged.extend(is_done.then(|| key.clone()));

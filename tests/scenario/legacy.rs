@@ -15,6 +15,7 @@ fn legacy_values_become_strong_keys() {
         key: key("plain"),
         value: text("old"),
         consistency: Default::default(),
+        ttl_s: None,
     };
     world.request(0, ordinary).expect("an ordinary key");
     let record = world.nodes[0].storage.items[&key("plain")].clone();

@@ -240,6 +240,7 @@ fn joining_board_adopts_the_mode_of_the_ring() {
         key: Key::new("k").unwrap(),
         value: Value::Json(bytes::Bytes::from_static(b"1")),
         consistency: Consistency::All,
+        ttl_s: None,
     };
     assert!(world.request(1, put).is_ok());
 }

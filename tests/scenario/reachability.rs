@@ -146,6 +146,7 @@ fn read_puts_at_once(world: &mut World) -> usize {
             key: Key::new(&format!("k{number}")).unwrap(),
             value: Value::Json("1".into()),
             consistency: Consistency::Quorum,
+            ttl_s: None,
         };
         (format!("k{number}"), world.call(0, call))
     }));

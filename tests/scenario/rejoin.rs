@@ -49,6 +49,7 @@ fn put(world: &mut World, at: usize, key: &str, value: &str, consistency: Consis
         key,
         value,
         consistency,
+        ttl_s: None,
     };
     match world.request(at, call) {
         Ok(Reply::Written { version, .. }) => version,

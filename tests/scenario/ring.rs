@@ -407,6 +407,7 @@ fn concurrent_writers_of_one_key_leave_one_newest_value() {
                     key,
                     value,
                     consistency,
+                    ttl_s: None,
                 },
             )
         })

@@ -75,6 +75,7 @@ fn put_call(key: &str, value: &str) -> Call {
         key: Key::new(key).unwrap(),
         value: Value::Json(format!("{value:?}").into()),
         consistency: Consistency::Quorum,
+        ttl_s: None,
     }
 }
 
@@ -317,6 +318,7 @@ fn partition_that_stalled_the_streams_heals_within_thirty_seconds() {
             key: Key::new(&format!("all{i}")).unwrap(),
             value: Value::Json("1".into()),
             consistency: Consistency::All,
+            ttl_s: None,
         };
         let written = world.request(0, call);
         assert!(written.is_ok(), "all{i}: {written:?}");

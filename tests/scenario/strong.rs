@@ -46,6 +46,7 @@ pub fn start_put(world: &mut World, at: usize, name: &str, value: &str) -> CallI
         key: key(name),
         value: text(value),
         consistency: Default::default(),
+        ttl_s: None,
     };
     world.call(at, put)
 }

@@ -202,6 +202,7 @@ fn warning_of_an_older_release_stays_beside_a_new_one() {
                 key: Totals::key(Some(&bucket())),
                 value,
                 consistency: Consistency::All,
+                ttl_s: None,
             },
         )
         .unwrap();

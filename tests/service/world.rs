@@ -282,7 +282,8 @@ impl Board {
             {
                 sleep(SECOND).await;
             }
-            roundel_service::keep_histories(service).await;
+            let ageing = roundel_service::reading::age_readings(service.clone());
+            tokio::join!(biased; roundel_service::keep_histories(service), ageing);
         }));
     }
 

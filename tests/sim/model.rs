@@ -136,6 +136,7 @@ impl Model {
                 key,
                 value: value(id, length),
                 consistency,
+                ttl_s: None,
             },
             Kind::Remove => Call::Remove { key, consistency },
             Kind::Get => Call::Get { key, consistency },

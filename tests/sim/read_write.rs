@@ -146,6 +146,7 @@ impl ReadWriteClients {
                 key: self.key(object, key),
                 value: value(value_id),
                 consistency,
+                ttl_s: None,
             },
             KeyOp::Get(key) => Call::Get {
                 key: self.key(object, key),

@@ -167,6 +167,7 @@ impl World {
                 key,
                 value: Value::Json(Bytes::from_static(THIEF_VALUE.as_bytes())),
                 consistency,
+                ttl_s: None,
             },
             (5..7, _) => Call::Remove { key, consistency },
             (7, Some(id)) => Call::Forget { id },

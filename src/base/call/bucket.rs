@@ -36,6 +36,9 @@ pub struct Coverage {
     pub hinted: usize,
     /// At least one replica was offline.
     pub degraded: bool,
+    /// The write is only in the coordinator's memory so far. Such a reply never leaves that board.
+    #[serde(skip)]
+    pub is_buffered: bool,
 }
 
 /// The outcome of a write that failed.

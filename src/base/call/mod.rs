@@ -7,6 +7,7 @@
 
 mod bucket;
 mod event;
+mod follow;
 mod health;
 mod quorum;
 mod refusal;
@@ -19,6 +20,7 @@ use bytes::Bytes;
 
 pub use bucket::{Consistency, Coverage, PageRequest, WriteOutcome};
 pub use event::Event;
+pub use follow::{FollowRequest, Followed};
 pub use health::{EVERY_ITEM, Health, Overview, Risk};
 pub use quorum::{QuorumTimeout, QuorumTimeoutCause};
 pub use refusal::{JoinFailure, Rejection, Unavailability};
@@ -58,6 +60,8 @@ pub enum Call {
         value: Value,
         /// How many replicas must have the write on stable storage.
         consistency: Consistency,
+        /// The seconds after which the value of an ordinary key expires.
+        ttl_s: Option<u32>,
     },
     /// Reads a value. Answered by [`Reply::Value`].
     Get {
@@ -82,6 +86,11 @@ pub enum Call {
         /// How many replicas must have the result on stable storage.
         consistency: Consistency,
     },
+    /// Waits for changes of keys. Answered by [`Reply::Followed`].
+    Follow(FollowRequest),
+    /// Raises the ring to store format 5 before a change to the history of keys, for which every
+    /// member must be online. Clients cannot make this call. Answered by [`Reply::Done`].
+    PrepareReadings,
     /// An operation that only strong keys support. Answered by [`Reply::Strong`].
     Strong(StrongCall),
     /// A step of a procedure on files. Clients cannot make this call.
@@ -314,7 +323,8 @@ pub enum Reply {
         node: Id,
         /// The version written.
         version: Version,
-        /// For a remove: whether the key had a value.
+        /// For a remove: whether the key had a value. For the write of a given version: whether no
+        /// replica had a newer one.
         existed: bool,
         /// The replicas and hints that confirmed the write.
         coverage: Coverage,
@@ -339,6 +349,8 @@ pub enum Reply {
         /// The replicas and hints that confirmed the result.
         coverage: Coverage,
     },
+    /// The reply to [`Call::Follow`].
+    Followed(Followed),
     /// The reply to a call on strong keys.
     Strong(StrongReply),
     /// The reply to a step of a procedure on files.

@@ -189,6 +189,18 @@ pub enum Unavailability {
          update; wait until its update is confirmed"
     )]
     RaiseNeedsUpdate(String),
+    /// The board of this name runs the last release, which lacks the feature.
+    #[error("this needs the current release on every board; update {0}")]
+    NeedsRelease(String),
+    /// A deadline cannot be set, because no clock is.
+    #[error(
+        "a value cannot expire while no board knows the time; connect the ring to the internet or \
+         a time server, or leave the time to live out"
+    )]
+    NoClock,
+    /// The boards of these names have not confirmed that they report their changes.
+    #[error("the keys cannot be followed until {} answers; try again", .0.join(", "))]
+    NotFollowed(Vec<String>),
     /// This board is not raised, and cannot rule out that other boards have files.
     #[error(
         "this board cannot tell whether the ring has files, because other boards are offline or \
@@ -244,9 +256,12 @@ pub enum Rejection {
     /// Files need every board to know the whole roster.
     #[error("files need a ring in mode \"full\"; this one runs in mode \"partial\"")]
     FilesNeedFullMode,
-    /// A put has no value.
-    #[error("a put needs a value")]
-    MissingValue,
+    /// Expiry, the history of keys and following need mode `full`.
+    #[error(
+        "in mode partial, ordinary keys cannot expire, keep a history or be followed; use a ring \
+         in mode full"
+    )]
+    ReadingsNeedFullMode,
     /// An open cluster needs no approval of boards.
     #[error("this cluster is open: every board may join")]
     OpenClusterAcceptsAll,

@@ -72,9 +72,10 @@ pub fn kind_of(version: &Version) -> Option<Kind> {
 /// Returns whether a board made the latest change of the record with this version.
 #[inline]
 pub fn is_written_by(version: &Version, board: &Id) -> bool {
-    match Summary::of(version) {
-        Some(summary) => board.as_bytes().starts_with(&summary.writer),
-        None => version.node == *board,
+    match (Summary::of(version), crate::expiry::writer_of(version)) {
+        (Some(summary), _) => board.as_bytes().starts_with(&summary.writer),
+        (_, Some(writer)) => board.as_bytes().starts_with(writer),
+        (None, None) => version.node == *board,
     }
 }
 

@@ -344,6 +344,14 @@ impl Program {
         Some((entry.definition.as_ref()?, entry.version))
     }
 
+    /// Iterates over the settings whose names begin with `prefix`, with their versions.
+    pub fn settings(&self, prefix: &str) -> impl Iterator<Item = (&Definition, Version)> {
+        let is_wanted =
+            move |slot: &Slot| slot.shelf == Namespace::Setting && slot.name.starts_with(prefix);
+        let wanted = self.definitions().filter(move |it| is_wanted(it.0));
+        wanted.map(|(_, definition, version)| (definition, version))
+    }
+
     /// Iterates over all definitions that have not been removed.
     pub fn definitions(&self) -> impl Iterator<Item = (&Slot, &Definition, Version)> {
         let entries = self.entries.iter();

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::args::ClientArgs;
 use super::fleet::Fleet;
 use crate::failure::Failure;
-use roundel_service::method::watch::Changes;
+use roundel_service::follow::Changes;
 
 /// An item in the result of a watch method: a key with its value, or its removal.
 pub(crate) trait Watched: Sized {

@@ -19,7 +19,7 @@ use super::{roster, target};
 use crate::failure::{Failure, Kind};
 use crate::output::out::note;
 use roundel_runtime::client::Tls;
-use roundel_service::method::watch::Changes;
+use roundel_service::follow::Changes;
 use roundel_wire::jsonrpc::Code;
 
 /// While an urgent call has no reply, it is sent to one more board after each such interval.

@@ -20,7 +20,7 @@ use crate::value::{self, ReadOptions};
 use roundel_base::limit;
 use roundel_council::entry::Decided;
 use roundel_council::page::{EntryView, Listing};
-use roundel_service::method::watch::Changes;
+use roundel_service::follow::Changes;
 
 /// Arguments of `roundel council put`.
 #[derive(Debug, clap::Args)]

@@ -131,6 +131,7 @@ fn check(json: Json<'_>, now_ms: Option<u64>) -> Result<Call, Failure> {
             key,
             value: check_value_size(value)?,
             consistency,
+            ttl_s: None,
         },
         Change::Merge(mutation) => {
             if let Mutation::Assign {

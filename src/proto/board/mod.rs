@@ -17,6 +17,7 @@
 //! | `chord` | the ring pointers, and lookups |
 //! | `bucket` | operations on keys, and requests to this board's replica |
 //! | `repair` | handoff, anti-entropy, tombstone collection |
+//! | `follow` | the recent changes of the keys that clients follow |
 //! | `integrity` | records that were set aside, disk probes, the scrub, the evidence of health |
 //! | `pair` | the mandate with which one board of two serves the files alone |
 //! | `uplink` | the probes that tell a lost connection from lost peers |
@@ -51,6 +52,7 @@ mod chord;
 mod context;
 mod dispatch;
 mod file;
+mod follow;
 mod integrity;
 mod link;
 mod member;
@@ -96,7 +98,7 @@ use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
     META_AWAITED, META_DAMAGE, META_DUTY, META_HISTORY, META_OTHERS, META_PROGRAM, META_RAISED,
-    META_RECONCILED, META_ROSTER, META_VOTE,
+    META_READINGS, META_RECONCILED, META_ROSTER, META_VOTE,
 };
 use roundel_base::time::{Now, WallTime};
 use roundel_base::version::Stamp;
@@ -115,6 +117,7 @@ pub struct Board {
     member: member::Member,
     bucket: bucket::Bucket,
     repair: repair::Repair,
+    follow: follow::Follow,
     strong: strong::Strong,
     files: file::Files,
     integrity: integrity::Integrity,
@@ -145,6 +148,7 @@ impl Board {
             member: member::Member::default(),
             bucket: bucket::Bucket::default(),
             repair: repair::Repair::default(),
+            follow: follow::Follow::default(),
             strong: strong::Strong::default(),
             files: file::Files::default(),
             integrity: integrity::Integrity::default(),
@@ -209,6 +213,8 @@ impl Board {
         if metas.contains_key(META_RAISED) {
             self.trust.suspend_pairing(self.awaits_file_search);
             self.cx.files.has_history = metas.contains_key(META_HISTORY);
+            self.cx.files.has_readings = metas.contains_key(META_READINGS);
+            self.bucket.find_deadlines(&mut self.cx);
             self.files.restore(&mut self.cx, metas.get(META_AWAITED));
         }
         self.member.lineage.open(&self.cx, metas.get(META_LINEAGE));
@@ -306,6 +312,7 @@ impl Board {
     /// Starts an orderly leave that takes at most `time_max`. `Event::Departed` signals its end.
     pub fn handle_stop(&mut self, now: Now, time_max: Duration) {
         self.cx.now = now;
+        self.bucket.stop_buffering(&mut self.cx);
         self.member.stop(&mut self.cx, time_max);
         self.settle();
     }
@@ -448,11 +455,13 @@ impl Board {
             self.bucket.finish_background(&mut self.cx);
             self.bucket.finish_mutations(&mut self.cx);
             self.bucket.start_blocks(&mut self.cx);
+            self.follow.poll(&mut self.cx);
             self.strong.poll_scans(&mut self.cx);
             if let Some(program) = self.program.poll() {
                 let program = Arc::new(program);
                 self.scheduler.program_changed(&mut self.cx, &program);
                 self.pair.on_program(&mut self.cx, &program);
+                self.bucket.on_program(&mut self.cx, &program);
                 self.changed_program = Some(program);
             }
             self.scheduler.process_outputs(&mut self.cx);

@@ -101,6 +101,23 @@ impl Outbox {
         call.0 & INTERNAL_CALL_BIT != 0
     }
 
+    /// Removes the results of those such calls for which `is_own` holds.
+    pub(super) fn take_answers(
+        &mut self,
+        is_own: impl Fn(CallId) -> bool,
+    ) -> Vec<(CallId, Result<Reply, CallError>)> {
+        let mut taken = Vec::new();
+        self.answers.retain_mut(|answer| {
+            let is_taken = Self::is_internal(answer.call) && is_own(answer.call);
+            if is_taken {
+                let result = std::mem::replace(&mut answer.result, Ok(Reply::Done));
+                taken.push((answer.call, result));
+            }
+            !is_taken
+        });
+        taken
+    }
+
     /// Removes the result of such a call, if it has arrived.
     pub(super) fn take_answer(&mut self, call: CallId) -> Option<Result<Reply, CallError>> {
         let position = self.answers.iter().position(|answer| answer.call == call)?;

@@ -383,6 +383,7 @@ impl<R: Ring> Objects<R> {
             key,
             value,
             consistency: Consistency::Quorum,
+            ttl_s: None,
         };
         version_and_copies(self.ring.call(put).await?)
     }

@@ -381,6 +381,7 @@ impl Read {
                 .count(),
             degraded: self.sets.iter().flatten().any(is_offline)
                 || self.boards.iter().any(has_failed),
+            is_buffered: false,
         }
     }
 
@@ -547,7 +548,8 @@ mod tests {
             Coverage {
                 acks: 1,
                 hinted: 1,
-                degraded: true
+                degraded: true,
+                is_buffered: false,
             }
         );
     }

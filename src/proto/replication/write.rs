@@ -203,6 +203,7 @@ impl Write {
                 .replicas
                 .values()
                 .any(|s| matches!(s, State::Failed | State::Late)),
+            is_buffered: false,
         };
         let enough = |down: &BTreeSet<Id>| {
             self.sets.iter().all(|set| {
@@ -317,7 +318,8 @@ mod tests {
             Verdict::Done(Coverage {
                 acks: 2,
                 hinted: 0,
-                degraded: false
+                degraded: false,
+                is_buffered: false,
             })
         );
         assert!(!it.is_complete());
@@ -360,7 +362,8 @@ mod tests {
             Verdict::Done(Coverage {
                 acks: 1,
                 hinted: 2,
-                degraded: true
+                degraded: true,
+                is_buffered: false,
             })
         );
     }

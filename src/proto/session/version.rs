@@ -25,12 +25,19 @@ pub enum Format {
     Files,
     /// Format 4: also the history of files.
     History,
+    /// Format 5: also expiring values and the history of keys.
+    Readings,
 }
 
 impl Format {
-    /// Each format with its number in a hello.
-    const NUMBERS: [(Format, u8); 3] =
-        [(Format::Keys, 2), (Format::Files, 4), (Format::History, 7)];
+    /// Each format with its number in a hello. New ones are among the features, because a board
+    /// takes any unknown lower number for the protocol of a later release.
+    const NUMBERS: [(Format, u8); 4] = [
+        (Format::Keys, 2),
+        (Format::Files, 4),
+        (Format::History, 7),
+        (Format::Readings, 130),
+    ];
 
     /// Returns the format of the sender's store.
     pub fn of(hello: &Hello) -> Format {

@@ -194,12 +194,12 @@ async fn serve_http(
         async move {
             let _busy = slot.busy();
             mode.may_pause.store(false, Ordering::Relaxed);
-            let authorization = request.headers().get(AUTHORIZATION);
-            let authorization = authorization.and_then(|value| value.to_str().ok());
+            let field = |name| request.headers().get(name)?.to_str().ok();
+            let fields = [AUTHORIZATION, hyper::header::ACCEPT].map(field);
             let target = request.uri().path_and_query().map_or("", |it| it.as_str());
             let response = if mode.has_fragment.load(Ordering::Relaxed) {
                 refuse_fragment(connections, mode)
-            } else if is_streamed(connections.service.front_ends(), authorization, target) {
+            } else if is_streamed(connections.service.front_ends(), fields, target) {
                 let exchange = exchange_streamed(request, info, (slot, mode), connections, stop);
                 Box::pin(exchange).await
             } else {

@@ -219,6 +219,8 @@ pub(super) struct Db {
     pub is_raised: bool,
     /// The store has format 4.
     pub has_history: bool,
+    /// The store has format 5.
+    pub has_readings: bool,
 }
 
 impl Db {
@@ -255,6 +257,7 @@ impl Db {
             is_newly_damaged: false,
             is_raised: false,
             has_history: false,
+            has_readings: false,
         };
         if db.database.keyspace_exists(ROWS) {
             db.make_rows().map_err(fail)?;

@@ -109,6 +109,7 @@ fn get(reader: &Reader, key: Key) -> Option<Reply> {
         acks: 1,
         hinted: 0,
         degraded: true,
+        is_buffered: false,
     };
     Some(Reply::Value {
         value: merge::shown(value?, &version),

@@ -30,6 +30,7 @@
 //! keys, kind 3, and two more numbers in `.counts`: the bytes of files, and those of them outside
 //! the database. Own keys do not count as items. A store changes to format 3 only when its ring is
 //! raised, and never back. Format 4 differs only in its own keys (`base/object/history`).
+//! Format 5 adds those of `base/reading`, and versions with a deadline (`base/expiry`).
 
 use bytes::Bytes;
 
@@ -40,8 +41,11 @@ use roundel_base::range::KeyRange;
 use roundel_base::tree::Sum;
 use roundel_base::version::{Stamp, Version};
 
-/// The newest format of everything in the store's directory: that of a ring with file history.
-pub const STORE_FORMAT: u32 = 4;
+/// The newest format of everything in the store's directory: that of a ring with expiring values
+/// or a history of keys.
+pub const STORE_FORMAT: u32 = 5;
+/// The format of a ring with file history.
+pub(super) const STORE_FORMAT_HISTORY: u32 = 4;
 /// The format of a ring that is raised for files.
 pub(super) const STORE_FORMAT_FILES: u32 = 3;
 /// The format of a store whose ring is not raised. Older releases read it.

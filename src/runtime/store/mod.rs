@@ -378,6 +378,8 @@ struct Shared {
     is_raised: watch::Sender<bool>,
     /// The store has format 4.
     has_history: AtomicBool,
+    /// The store has format 5.
+    has_readings: AtomicBool,
 }
 
 impl Shared {

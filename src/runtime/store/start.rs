@@ -16,12 +16,15 @@ use nix::fcntl::{Flock, FlockArg};
 use super::db::{
     DAMAGE, Db, FORMAT_PREFIX, OpenError, USED, database_error, io_error, record_damage,
 };
-use super::format::{self, STORE_FORMAT, STORE_FORMAT_FILES, STORE_FORMAT_UNRAISED};
+use super::format::{
+    self, STORE_FORMAT, STORE_FORMAT_FILES, STORE_FORMAT_HISTORY, STORE_FORMAT_UNRAISED,
+};
 use super::{committed, found, journal, large, manifest, names, rescue, salvage};
 use crate::datadir::is_storage_failure;
 use roundel_base::item::Key;
 use roundel_base::object::history;
 use roundel_base::object::key;
+use roundel_base::reading::segment;
 use roundel_base::store::META_DAMAGE;
 
 /// The log target of this module. It is fixed, because log filters refer to it.
@@ -32,6 +35,8 @@ const TARGET: &str = "roundel_runtime::store::medium";
 const FORMAT_LOST: u32 = 0;
 /// An empty file beside the format file of format 4, which stands in for it if it is lost.
 const HISTORY_MARKER: &str = "history";
+/// The same for format 5.
+const READINGS_MARKER: &str = "readings";
 
 /// Opens the store below `path`, or creates one if there is none.
 ///
@@ -85,21 +90,34 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
     let imported =
         detect_lost_writes(&db, path, last).and_then(|()| import_damage_marker(&db, path));
     db.is_newly_damaged = imported.map_err(|error| database_error(path, error))?;
+    settle_format(&mut db, path, found)?;
+    // A store on a full disk must still open. The first commit tries again.
+    let _ = committed::ensure(path, &db);
+    Ok(db)
+}
+
+/// Determines the format from its file and the store's contents, and mends the files that record it.
+fn settle_format(db: &mut Db, path: &Path, found: Option<u32>) -> Result<(), OpenError> {
     let large = fs::read_dir(path.join(large::DIRECTORY));
     let (has_large, has_blocks) = (large.is_ok(), large.is_ok_and(|mut it| it.next().is_some()));
     let has_own_keys = || db.items.prefix([Key::OWN_MARK]).next().is_some();
     let has_marker = path.join(HISTORY_MARKER).exists();
-    let has_history_keys = || {
-        db.items
-            .prefix(key::before(history::RECORDS).to_bytes())
-            .next()
-            .is_some()
+    let has_keys = |letter| {
+        let mut keys = db.items.prefix(key::before(letter).to_bytes());
+        keys.next().is_some()
     };
     // The marker or an empty directory may be left from a raise that a power cut interrupted.
-    db.has_history = match found {
+    let has_readings_marker = path.join(READINGS_MARKER).exists();
+    db.has_readings = match found {
         Some(STORE_FORMAT) => true,
-        Some(FORMAT_LOST) | None => has_marker || has_history_keys(),
-        _ => has_history_keys(),
+        Some(FORMAT_LOST) | None if has_readings_marker => true,
+        _ => has_keys(segment::LETTER),
+    };
+    db.has_history = match found {
+        _ if db.has_readings => true,
+        Some(STORE_FORMAT_HISTORY) => true,
+        Some(FORMAT_LOST) | None => has_marker || has_keys(history::RECORDS),
+        _ => has_keys(history::RECORDS),
     };
     db.is_raised = match found {
         _ if db.has_history => true,
@@ -108,7 +126,8 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
         _ => has_large || has_own_keys(),
     };
     let format = match (db.has_history, db.is_raised) {
-        (true, _) => STORE_FORMAT,
+        _ if db.has_readings => STORE_FORMAT,
+        (true, _) => STORE_FORMAT_HISTORY,
         (_, true) => STORE_FORMAT_FILES,
         _ => STORE_FORMAT_UNRAISED,
     };
@@ -116,17 +135,18 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
         let added = db.write_tree(&db.scan_tree());
         added.map_err(|error| database_error(path, error))?;
     }
-    if db.has_history && !has_marker {
+    if db.has_readings && !has_readings_marker {
+        raise_for_readings(path)?;
+    } else if db.has_history && !db.has_readings && !has_marker {
         raise_for_history(path)?;
     } else if found.is_some_and(|found| found != format) {
         write_format(path, format)?;
     }
     if db.is_raised && !has_large {
-        large::create_directory(&path.join(large::DIRECTORY)).map_err(fail)?;
+        large::create_directory(&path.join(large::DIRECTORY))
+            .map_err(|error| io_error(path, error))?;
     }
-    // A store on a full disk must still open. The first commit tries again.
-    let _ = committed::ensure(path, &db);
-    Ok(db)
+    Ok(())
 }
 
 /// Changes the store to format 3. The directory of the large blocks comes first, because it stands
@@ -138,16 +158,26 @@ pub(super) fn raise(path: &Path) -> Result<(), OpenError> {
 
 /// Changes the store from format 3 to 4. The marker comes first, for the same reason.
 pub(super) fn raise_for_history(path: &Path) -> Result<(), OpenError> {
-    let marked = crate::datadir::write_atomically(&path.join(HISTORY_MARKER), b"");
+    write_marked_format(path, HISTORY_MARKER, STORE_FORMAT_HISTORY)
+}
+
+/// Changes the store from format 4 to 5.
+pub(super) fn raise_for_readings(path: &Path) -> Result<(), OpenError> {
+    write_marked_format(path, READINGS_MARKER, STORE_FORMAT)
+}
+
+fn write_marked_format(path: &Path, marker: &str, format: u32) -> Result<(), OpenError> {
+    let marked = crate::datadir::write_atomically(&path.join(marker), b"");
     marked.map_err(|error| io_error(path, error))?;
-    write_format(path, STORE_FORMAT)
+    write_format(path, format)
 }
 
 /// Returns the format of the store below `path`, for deciding which releases can open it.
 pub fn format_in_use(path: &Path) -> u32 {
     match check_format(path) {
         Ok(Some(format)) if format != FORMAT_LOST => format.max(STORE_FORMAT_UNRAISED),
-        _ if path.join(HISTORY_MARKER).exists() => STORE_FORMAT,
+        _ if path.join(READINGS_MARKER).exists() => STORE_FORMAT,
+        _ if path.join(HISTORY_MARKER).exists() => STORE_FORMAT_HISTORY,
         _ if path.join(large::DIRECTORY).exists() => STORE_FORMAT_FILES,
         _ => STORE_FORMAT_UNRAISED,
     }

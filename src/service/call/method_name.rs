@@ -14,6 +14,7 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Remove { .. } => "remove",
         Call::Mutate { mutation, .. } => mutation_method_name(mutation),
         Call::Strong(call) => return strong_method_name(call),
+        Call::Follow(_) => "watch_items",
         Call::ListItems(_) => "list_items",
         Call::ScanItems(_) | Call::ScanRecords(_) => "scan_items",
         Call::FindSuccessor(_) => "find_ring_successor",
@@ -49,6 +50,7 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         | Call::CarryOn
         | Call::DismissRemarks => "check_data",
         Call::Pause
+        | Call::PrepareReadings
         | Call::Claims { .. }
         | Call::Audit
         | Call::Survivor

@@ -46,6 +46,7 @@ impl Reach {
             Call::ListItems(page) | Call::ScanItems(page) | Call::ScanRecords(page) => {
                 self.has_prefix(&page.prefix)
             }
+            Call::Follow(request) => self.has_prefix(&request.prefix),
             Call::StrongTimes(keys) => keys.iter().all(|key| self.has_key(key)),
             Call::Strong(_) if !self.has_strong_keys() => false,
             Call::Strong(StrongCall::Renew(lease) | StrongCall::End(lease)) => {
@@ -65,7 +66,7 @@ impl Reach {
         (self.prefix.as_ref()).is_some_and(|own| prefix.starts_with(own))
     }
 
-    fn has_key(&self, key: &Key) -> bool {
+    pub(crate) fn has_key(&self, key: &Key) -> bool {
         self.has_prefix(key.as_str())
     }
 

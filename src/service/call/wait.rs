@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roundel_base::access::Caller;
-use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
+use roundel_base::call::{Call, CallError, FollowRequest, Reply, StrongCall, StrongReply};
 
 use super::error::ExecuteError;
 use super::watches::Watch;
@@ -27,6 +27,7 @@ pub(crate) fn may_wait(call: &Call) -> bool {
         Call::Strong(StrongCall::Watch {
             since, after, wait, ..
         }) => since.is_some() && after.is_none() && *wait > Duration::ZERO,
+        Call::Follow(request) => request.wait > Duration::ZERO,
         Call::Strong(StrongCall::Lock { wait, .. }) => *wait > Duration::ZERO,
         _ => false,
     }
@@ -40,6 +41,12 @@ impl Service {
         caller: Caller,
     ) -> Result<Reply, ExecuteError> {
         self.charge_copies(&call);
+        if let Call::Follow(_) = call {
+            let wait = async { Ok::<_, ExecuteError>(self.board.call(call.clone()).await?) };
+            let reply = self.run_waiting(wait).await?;
+            self.publication().check_call(caller, &call)?;
+            return Ok(reply);
+        }
         let Some(watch) = Watch::of(&call) else {
             let connection = self.ticket.as_ref().and_then(|it| it.connection());
             return self.run_waiting(self.wait_for_lock(call, connection)).await;
@@ -100,7 +107,8 @@ impl Service {
             Call::Strong(StrongCall::Lock { key, value, .. }) => {
                 self.retain_bytes(key.as_str().len() + value.bytes().len());
             }
-            Call::Strong(StrongCall::Watch { prefix, .. }) => self.retain_bytes(2 * prefix.len()),
+            Call::Follow(FollowRequest { prefix, .. })
+            | Call::Strong(StrongCall::Watch { prefix, .. }) => self.retain_bytes(2 * prefix.len()),
             _ => {}
         }
     }

@@ -30,6 +30,10 @@ impl Pieces for Revocable {
             }
         })
     }
+
+    fn is_open_ended(&self) -> bool {
+        self.0.is_open_ended()
+    }
 }
 
 /// Returns the check of a caller's token or session.

@@ -1,5 +1,5 @@
-//! Authenticates and routes the requests whose bodies are streamed: files, chunks, and the streamed
-//! routes of front ends.
+//! Authenticates and routes the requests whose bodies are streamed: files, chunks, followed keys, and
+//! the streamed routes of front ends.
 
 use roundel_proto::object::ObjectError;
 use roundel_script::BoxFuture;
@@ -7,6 +7,7 @@ use roundel_security::rnd1::SCHEME;
 
 use super::file::Rejection;
 use super::guard::check_head;
+use super::kv::events;
 use super::path::{CHUNKS, FILES, below, is_file_path, path};
 use super::proxy::{self, is_outsider};
 use super::revocation::{REVOKED, Revocable, grant_of};
@@ -22,9 +23,15 @@ const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not
     `roundel cp`";
 
 /// Returns whether a request must be passed to [`Service::handle_stream`], and not to
-/// [`Service::handle`]. `authorization` is the value of that header field.
-pub fn is_streamed(front_ends: &FrontEnds, authorization: Option<&str>, target: &str) -> bool {
-    is_file_path(path(target)) || front_ends.stream_route(authorization, target).is_some()
+/// [`Service::handle`]. `authorization` and `accept` are the values of those header fields.
+pub fn is_streamed(
+    front_ends: &FrontEnds,
+    [authorization, accept]: [Option<&str>; 2],
+    target: &str,
+) -> bool {
+    is_file_path(path(target))
+        || events::is_requested(target, accept)
+        || front_ends.stream_route(authorization, target).is_some()
 }
 
 /// Returns whether a person has followed a link. A program does not ask for HTML.
@@ -44,6 +51,9 @@ impl Service {
             let (account, may_be_probe) = (request.account.clone(), request.may_be_login_probe);
             let routed = match route {
                 Some(route) => (route.handle)(self, request).await,
+                None if events::is_requested(&request.head.target, request.header("accept")) => {
+                    events::open(self, request).await
+                }
                 None => self.route_file(request).await,
             };
             let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());

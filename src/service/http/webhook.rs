@@ -102,6 +102,7 @@ impl Service {
                 key,
                 value,
                 consistency,
+                ttl_s: None,
             };
             self.call_as(context, put).await?;
         }

@@ -247,8 +247,13 @@ pub fn check_range(name: &str, value: Option<Json<'_>>, range: RangeInclusive<u6
 }
 
 fn number(name: &str, value: Json<'_>, range: RangeInclusive<u64>) -> Outcome<u64> {
+    within(name, value.as_u64(), range)
+}
+
+/// Returns the argument of the parameter `name`, if it is a number in the range.
+pub fn within(name: &str, number: Option<u64>, range: RangeInclusive<u64>) -> Outcome<u64> {
     let (min, max) = (range.start(), range.end());
-    let number = value.as_u64().filter(|it| range.contains(it));
+    let number = number.filter(|it| range.contains(it));
     number.ok_or_else(|| must_be(name, &format!("a whole number from {min} to {max}")))
 }
 

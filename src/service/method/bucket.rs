@@ -8,14 +8,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use roundel_base::call::{Call, PageRequest, Reply, StrongCall};
+use roundel_base::expiry;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
+use roundel_base::strong::is_strong;
 use roundel_base::strong::request::{LeaseBinding, Revision, Step};
+use roundel_base::time::UNSET_BELOW_MS;
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
-use super::argument::consistency;
+use super::argument::{consistency, within};
 use super::result::{content, is_default, present, type_name};
 use super::{
     CallOptions, Calls, Outcome, Prefix, Raw, Seconds, StoredValue, merge, strong, unexpected_reply,
@@ -48,7 +51,7 @@ params! {
         value_base64: Option<Bytes>,
         /// strong keys only: the expected current version, or null if the key must not exist
         expect: Raw as "string null",
-        /// strong keys only: remove the key after this many seconds
+        /// remove the key after this many seconds
         ttl_s: Seconds,
         /// strong keys only: remove the key when this lease ends
         lease: Option<Revision>,
@@ -88,7 +91,8 @@ params! {
     }
 }
 
-/// The result of `put` and `remove`. The type parameters let a client read ids as plain text.
+// The type parameters let a client read ids as plain text.
+/// The result of `put` and `remove`.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Written<N = Id, V = Version> {
     #[schemars(with = "String")]
@@ -110,6 +114,9 @@ pub struct Written<N = Id, V = Version> {
     /// Whether a replica was offline.
     #[serde(default)]
     pub degraded: bool,
+    /// Whether the value is only in this board's memory so far.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub buffered: bool,
 }
 
 /// The result of `get`.
@@ -131,6 +138,12 @@ pub struct Found<K = Key, V = Version> {
     pub kind: Option<String>,
     #[schemars(with = "String")]
     pub version: V,
+    /// When an ordinary key was written, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written_ms: Option<u64>,
+    /// When the value of an ordinary key expires, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
     /// The replicas that have answered; for a write, those that have the value on disk.
     #[serde(default)]
     pub acks: usize,
@@ -172,6 +185,9 @@ pub struct Item<V = Version> {
     pub kind: Option<String>,
     #[schemars(with = "String")]
     pub version: V,
+    /// When the value of an ordinary key expires, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
     /// The time to live of the item's lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_s: Option<u32>,
@@ -184,13 +200,16 @@ async fn put(calls: Calls<'_>, params: Put, context: &CallContext) -> Outcome<Wr
     let (key, value) = (params.key, value(params.value, params.value_base64)?);
     let consistency = consistency(params.consistency, &key)?;
     let conditions = strong::conditions(&key, &params.expect, params.held)?;
-    let binding = strong::binding(&key, params.ttl_s, params.lease)?;
+    let ttl_s = ordinary_ttl(&key, params.ttl_s.0, params.r#type.is_some())?;
+    let lease_ttl = Seconds(params.ttl_s.0.filter(|_| ttl_s.is_none()));
+    let binding = strong::binding(&key, lease_ttl, params.lease)?;
     let call = match params.r#type {
         Some(name) => merge::mutate(key.clone(), merge::replacement(&name, value)?, consistency)?,
         None if conditions.is_empty() && binding == LeaseBinding::Free => Call::Put {
             key: key.clone(),
             value,
             consistency,
+            ttl_s,
         },
         None => Call::Strong(StrongCall::Write {
             conditions,
@@ -226,6 +245,8 @@ async fn get(calls: Calls<'_>, params: Get, context: &CallContext) -> Outcome<Fo
         value_base64,
         kind: type_name(&version).map(Into::into),
         version,
+        written_ms: written_ms(&version),
+        expires_ms: expiry::deadline_ms(&version),
         acks: coverage.acks,
         hinted: coverage.hinted,
         degraded: coverage.degraded,
@@ -281,6 +302,23 @@ pub fn value(json: StoredValue, bytes: Option<Bytes>) -> Outcome<Value> {
     }
 }
 
+/// Checks the time to live of a put. Returns `None` for a strong key, which has a lease instead.
+pub fn ordinary_ttl(key: &Key, ttl_s: Option<u64>, is_merged: bool) -> Outcome<Option<u32>> {
+    match ttl_s.filter(|_| !is_strong(key)) {
+        Some(_) if is_merged => Err(Failure::params(
+            "a merged value cannot expire; leave 'ttl_s' or 'type' out",
+        )),
+        Some(ttl_s) => Ok(Some(within("ttl_s", Some(ttl_s), expiry::TTL_S)? as u32)),
+        None => Ok(None),
+    }
+}
+
+/// Returns the time of a write in milliseconds since 1970. A strong key's version has none, nor has
+/// that of a board without a clock.
+pub(crate) fn written_ms(version: &Version) -> Option<u64> {
+    Some(version.stamp.wall_ms()).filter(|it| *it >= UNSET_BELOW_MS && version.node != Id::ZERO)
+}
+
 /// Returns the value, unless it is too large to store.
 pub fn check_value_size(value: Value) -> Result<Value, Failure> {
     let got = value.bytes().len();
@@ -318,6 +356,7 @@ fn written(env: &Environment, key: Key, reply: Reply) -> Outcome<Written> {
         acks: coverage.acks,
         hinted: coverage.hinted,
         degraded: coverage.degraded,
+        buffered: coverage.is_buffered,
     })
 }
 
@@ -344,6 +383,7 @@ pub(crate) fn page(reply: Reply) -> Outcome<Page> {
             value_base64,
             kind: type_name(&item.record.version).map(Into::into),
             version: item.record.version,
+            expires_ms: expiry::deadline_ms(&item.record.version),
             ttl_s: lease.map(|it| it.ttl_s),
             locked: lease.is_some_and(|it| it.is_locked),
         });

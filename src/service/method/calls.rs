@@ -4,7 +4,7 @@ use roundel_base::call::{Call, Overview, Reply};
 
 use super::{Effect, Method, Outcome, Part, unexpected_reply};
 use crate::context::CallContext;
-use crate::{Environment, Service};
+use crate::{BoardHandle, Environment, Service};
 
 /// Options of a call that the service applies, and the board does not see.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,6 +25,11 @@ pub(crate) struct Calls<'a> {
 impl<'a> Calls<'a> {
     pub(crate) fn env(&self) -> &'a Environment {
         self.service.env()
+    }
+
+    /// Returns the board, for the further steps of a call that has been checked.
+    pub(crate) fn board(&self) -> &'a BoardHandle {
+        self.service.board()
     }
 
     /// Checks a call against the caller's limits, and makes it. A dry run simulates it.

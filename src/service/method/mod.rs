@@ -39,11 +39,10 @@ pub mod strong;
 mod table;
 pub mod transaction;
 pub mod update;
-pub mod watch;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-pub use argument::{Argument, Prefix, Raw, Required, Seconds, StoredValue, check_range};
+pub use argument::{Argument, Prefix, Raw, Required, Seconds, StoredValue, check_range, within};
 pub use bucket::{check_value_size, value as put_value};
 pub use calls::CallOptions;
 pub(crate) use calls::Calls;

@@ -75,7 +75,7 @@ pub fn is_default<T: Default + PartialEq>(member: &T) -> bool {
 ///
 /// # Errors
 /// -32603 if a value that another board stored as JSON is not valid JSON.
-pub(super) fn content(value: &Value) -> Outcome<(Option<Box<RawValue>>, Option<String>)> {
+pub(crate) fn content(value: &Value) -> Outcome<(Option<Box<RawValue>>, Option<String>)> {
     let reason = "a stored value is marked as JSON but is not valid JSON; put it again";
     match value {
         Value::Binary(bytes) => Ok((None, Some(STANDARD.encode(bytes)))),

@@ -247,7 +247,6 @@ pub(super) fn binding(key: &Key, ttl_s: Seconds, lease: Option<Revision>) -> Out
         (None, None) => Ok(LeaseBinding::Free),
         (None, Some(lease)) => check_strong(key, "lease").map(|()| LeaseBinding::Lease(lease)),
         (Some(ttl_s), lease) => {
-            check_strong(key, "ttl_s")?;
             let binding = LeaseBinding::with_ttl(ttl_s)?;
             let reason = "put takes 'ttl_s' or 'lease', not both; leave one out";
             lease.map_or(Ok(binding), |_| Err(Failure::params(reason)))

@@ -95,6 +95,7 @@ impl Publication<'_> {
             Call::ListItems(page) | Call::ScanItems(page) | Call::ScanRecords(page) => {
                 self.check_prefix(caller, &page.prefix)
             }
+            Call::Follow(request) => self.check_prefix(caller, &request.prefix),
             Call::StrongTimes(keys) => {
                 (keys.iter()).try_for_each(|key| self.check_prefix(caller, key.as_str()))
             }

@@ -14,8 +14,8 @@ use super::catalog::Alias;
 use super::route::params_of;
 use super::{Callee, Target};
 use crate::context::CallContext;
+use crate::follow::Watch;
 use crate::method::strong::Lock;
-use crate::method::watch::Watch;
 use crate::method::{Args, Outcome, Params};
 
 impl Scripts<'_> {

@@ -57,7 +57,7 @@ impl Service {
                 Some(value) if catalog.needs_every_value(key.as_str()) => Call::Wrote {
                     key: key.clone(),
                     version,
-                    value: detached(value),
+                    value: value.detached(),
                     hops,
                 },
                 _ => Call::Touched {
@@ -105,15 +105,6 @@ impl Service {
             // The write has succeeded even if the notification fails.
             let _ = self.board.call(touched).await;
         }
-    }
-}
-
-/// Copies a value, so that it does not keep its request's buffer alive while it is queued.
-fn detached(value: &Value) -> Value {
-    let bytes = value.bytes().to_vec().into();
-    match value {
-        Value::Json(_) => Value::Json(bytes),
-        Value::Binary(_) => Value::Binary(bytes),
     }
 }
 

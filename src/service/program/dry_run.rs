@@ -168,6 +168,7 @@ impl<'a> Simulation<'a> {
                 key: key.clone(),
                 value,
                 consistency,
+                ttl_s: None,
             };
             lock(&self.dry.keys)
                 .answer(id, self.service.now(), &put)

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use roundel_base::call::{Call, CallError};
 use roundel_base::program::{self, Author, Authority, Definition, Kind, Namespace, Program, Slot};
+use roundel_base::reading;
 use roundel_base::version::Version;
 
 use crate::context::CallContext;
@@ -39,6 +40,8 @@ impl Table {
     pub(crate) const PUBLISHED: Table = Table(Kind::Token, program::PUBLISHED);
     pub(crate) const WITHHELD: Table = Table(Kind::Token, "token//withheld");
     pub(crate) const ERASURES: Table = Table(Kind::Token, "token//erasures");
+    const KEY_HISTORIES: Table = Table(Kind::Token, reading::RULES);
+    pub(crate) const KEY_PURGES: Table = Table(Kind::Token, reading::PURGES);
     pub(crate) const HOOKS: Table = Table(Kind::Hook, program::HOOKS);
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
@@ -103,6 +106,10 @@ pub(crate) struct PublishedPrefix {
 
 impl Setting for PublishedPrefix {
     const TABLE: Table = Table::PUBLISHED;
+}
+
+impl Setting for reading::Rule {
+    const TABLE: Table = Table::KEY_HISTORIES;
 }
 
 fn definition_of<T: Setting>(value: &T, author: Author) -> Result<Definition, CallError> {

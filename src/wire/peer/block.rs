@@ -102,6 +102,7 @@ pub(super) fn decode_block_write(payload: &Bytes) -> Option<ReplicaWrite> {
         taken,
         patient,
         item,
+        segment: None,
     })
 }
 

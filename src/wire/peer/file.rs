@@ -55,6 +55,12 @@ pub enum FileMessage {
     ReadyForHistory(bool),
     /// Like [`FileMessage::Raised`], for store format 4.
     RaisedForHistory,
+    /// Like [`FileMessage::Probe`], for store format 5.
+    ProbeReadings,
+    /// The reply to `ProbeReadings`.
+    ReadyForReadings(bool),
+    /// Like [`FileMessage::Raised`], for store format 5.
+    RaisedForReadings,
 }
 
 /// How long a removed board has been waited for. Of two values, the greater one wins.

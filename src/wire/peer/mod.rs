@@ -14,6 +14,7 @@
 pub mod block;
 mod digest;
 pub mod file;
+pub mod follow;
 mod hello;
 pub mod integrity;
 pub mod mark;
@@ -52,6 +53,8 @@ const READ_HEAD: u8 = 0x08;
 const PRIVACY: u8 = 0x09;
 const INTEGRITY: u8 = 0x0a;
 const BLOCK: u8 = 0x0b;
+const READING_WRITE: u8 = 0x0c;
+const FOLLOW: u8 = 0x0d;
 const HELLO: u8 = 0x10;
 const HELLO_ACK: u8 = 0x11;
 const SWIM: u8 = 0x12;
@@ -108,6 +111,8 @@ pub enum Message {
     Integrity(integrity::IntegrityMessage),
     /// 0x0b: a comparison or a freeing cycle in a ring with files.
     Block(block::BlockMessage),
+    /// 0x0d: a subscription to the changes of keys, or such a change.
+    Follow(follow::FollowMessage),
     /// 0x10, the first frame of each side of a link.
     Hello(Hello),
     /// 0x11, the second frame: an ECDSA signature over both hellos, and a MAC under the cluster
@@ -168,7 +173,7 @@ pub enum Message {
         /// The reply.
         body: RingReply,
     },
-    /// 0x15: store this item if it is newer.
+    /// 0x15: store this item if it is newer. 0x0c is the same, followed by a segment of readings.
     ReplicaWrite(ReplicaWrite),
     /// 0x16: the reply to a replica write.
     WriteAck {
@@ -279,6 +284,12 @@ impl Message {
             }
             INTEGRITY => Message::Integrity(read(payload, kind)?),
             BLOCK => Message::Block(read(payload, kind)?),
+            FOLLOW => Message::Follow(read(payload, kind)?),
+            READING_WRITE => {
+                let (write, segment) = read(payload, kind)?;
+                let segment = Some(segment);
+                Message::ReplicaWrite(ReplicaWrite { segment, ..write })
+            }
             HELLO => Message::Hello(read(payload, kind)?),
             HELLO_ACK => {
                 let (signature, mac) = read(payload, kind)?;
@@ -406,7 +417,11 @@ impl Message {
             Message::Suspect(suspicion) => (SWIM, write(&(2_u8, suspicion))),
             Message::RingCall { call, body } => (RING_CALL, write(&(call, body))),
             Message::RingReply { call, body } => (RING_REPLY, write(&(call, body))),
-            Message::ReplicaWrite(it) => (REPLICA_WRITE, write(it)),
+            Message::Follow(message) => (FOLLOW, write(message)),
+            Message::ReplicaWrite(it) => match &it.segment {
+                Some(segment) => (READING_WRITE, write(&(it, segment))),
+                None => (REPLICA_WRITE, write(it)),
+            },
             Message::WriteAck { operation, result } => (WRITE_ACK, write(&(operation, result))),
             Message::Read {
                 operation,

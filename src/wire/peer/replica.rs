@@ -25,6 +25,9 @@ pub struct ReplicaWrite {
     pub patient: bool,
     /// The item to store.
     pub item: Item,
+    /// The segment that has the item's value as a reading. It is stored in the same commit.
+    #[serde(skip)]
+    pub segment: Option<Box<Item>>,
 }
 
 /// The result of a [`ReplicaWrite`].

@@ -75,6 +75,7 @@ impl Draw<'_> {
                 key,
                 value,
                 consistency,
+                ttl_s: None,
             },
             6..9 => Call::Get { key, consistency },
             9 => Call::Remove { key, consistency },
@@ -110,6 +111,7 @@ impl Draw<'_> {
             key: key(LARGE_KEYS[index]),
             value: Value::Binary(bytes.into()),
             consistency: Consistency::Quorum,
+            ttl_s: None,
         }
     }
 

@@ -335,6 +335,7 @@ fn call_of(key: Key, operation: &Operation, slot: usize) -> Call {
                 key,
                 value: Value::Json(bytes(json!(mark))),
                 consistency,
+                ttl_s: None,
             };
         }
         (Action::Write(_), Kind::Counter) => Mutation::Count(count_of(slot)),

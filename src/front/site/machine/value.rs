@@ -235,6 +235,7 @@ impl Copied {
                 key,
                 value,
                 consistency,
+                ttl_s: None,
             },
         })
     }

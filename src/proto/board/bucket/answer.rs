@@ -163,6 +163,7 @@ impl Bucket {
                     }
                     false => {
                         cx.clock.observe(version.stamp);
+                        operation.is_superseded = true;
                         writing.write.stored(&from);
                         if from != cx.me {
                             self.on_stamp_accepted(cx, id);

@@ -1,5 +1,6 @@
 //! Background operations, which no client requested. They restamp an item (`restamp`) or look up a
-//! misplaced item in the ring (`stray`), or remove an expired record of a multipart upload.
+//! misplaced item in the ring (`stray`), or remove an expired record of a multipart upload or an
+//! expired value (`expiry`).
 //!
 //! Each is attempted once. After a failure, the next handoff pass that finds the item starts
 //! another.
@@ -17,7 +18,8 @@ const EXPIRED_MAX: usize = 4_096;
 pub(super) enum BackgroundKind {
     Restamp,
     Stray,
-    Expiry,
+    ExpiredUpload,
+    ExpiredValue,
 }
 
 #[derive(Debug)]
@@ -83,25 +85,21 @@ impl Bucket {
         {
             self.start_background(
                 cx,
-                BackgroundKind::Expiry,
+                BackgroundKind::ExpiredUpload,
                 OperationKind::Remove,
                 key,
                 version,
             );
         }
+        self.finish_flushes(cx);
         let running = &mut self.operations.background.running;
         if running.is_empty() {
             return;
         }
-        let mut done = Vec::new();
-        cx.out.answers.retain(|answer| {
-            let task = running.remove(&answer.call);
-            let is_own = task.is_some();
-            done.extend(task.map(|task| (task, answer.result.clone())));
-            !is_own
-        });
-        for (task, result) in done {
-            self.on_background_done(cx, task, result);
+        for (call, result) in cx.out.take_answers(|call| running.contains_key(&call)) {
+            if let Some(task) = self.operations.background.running.remove(&call) {
+                self.on_background_done(cx, task, result);
+            }
         }
     }
 
@@ -112,6 +110,9 @@ impl Bucket {
         result: Result<Reply, CallError>,
     ) {
         let BackgroundOp { kind, key, version } = task;
+        if kind == BackgroundKind::ExpiredValue {
+            return self.on_expired(cx, key, version, result);
+        }
         let point = key.point();
         let me = cx.me;
         let is_replica = |view: &crate::placement::View| view.copy_sets(&point).all().contains(&me);

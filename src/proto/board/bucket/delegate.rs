@@ -62,7 +62,7 @@ impl Bucket {
             return self.retry_lookup(cx, id);
         };
         let goal = match &operation.kind {
-            OperationKind::Put(value) => wire::OperationKind::Put(value.clone()),
+            OperationKind::Put(value, _) => wire::OperationKind::Put(value.clone()),
             OperationKind::Get => wire::OperationKind::Get,
             OperationKind::Remove => wire::OperationKind::Remove,
             // Restamping starts only where the replicas are known, and fails once they are not.
@@ -162,7 +162,7 @@ impl Bucket {
         let (key, consistency) = (request.key, request.consistency);
         let begun = match request.goal {
             wire::OperationKind::Put(value) => {
-                self.put(cx, delegation, key, Some(value), consistency)
+                self.put(cx, delegation, key, (value, None), consistency)
             }
             wire::OperationKind::Get => self.get(cx, delegation, key, consistency),
             wire::OperationKind::Remove => self.remove(cx, delegation, key, consistency),

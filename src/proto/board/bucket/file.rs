@@ -76,7 +76,7 @@ impl Bucket {
     /// Starts waiting operations on blocks while slots are free.
     pub(in crate::board) fn start_blocks(&mut self, cx: &mut Context) {
         while let Some((_, kind, ..)) = self.operations.blocks.front() {
-            let is_put = |kind: &OperationKind| matches!(kind, OperationKind::Put(_));
+            let is_put = |kind: &OperationKind| matches!(kind, OperationKind::Put(..));
             let slots = match is_put(kind) {
                 true => cx.pace.block_writes_max(cx.now.time),
                 false => limit::OBJECT_BLOCKS_MAX,

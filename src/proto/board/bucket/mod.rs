@@ -17,11 +17,13 @@
 mod answer;
 mod background;
 mod delegate;
+mod expiry;
 mod file;
 mod listing;
 mod mutate;
 mod outcome;
 mod overflow;
+mod reading;
 mod replica;
 mod restamp;
 mod scan;
@@ -46,13 +48,14 @@ use crate::placement::CopySets;
 use crate::replication::read::{self, Read};
 use crate::replication::write::{self, Write, WriteTarget};
 use roundel_base::call::{
-    CallError, CallId, Consistency, Coverage, Rejection, Reply, Unavailability, WriteOutcome,
+    CallError, CallId, Consistency, Coverage, Reply, Unavailability, WriteOutcome,
 };
 use roundel_base::id::Id;
 use roundel_base::item::{Head, Item, Key, Record, Value};
 use roundel_base::limit;
 use roundel_base::merge;
 use roundel_base::object;
+use roundel_base::reading::VALUE_BYTES_MAX as READING_BYTES_MAX;
 use roundel_base::store::{Change, Load, Loaded, Outcome, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::{Stamp, Version};
@@ -95,6 +98,8 @@ enum Step {
 #[derive(Debug)]
 struct Writing {
     item: Item,
+    /// The segment of readings that is stored with the item.
+    segment: Option<Box<Item>>,
     write: Write,
     found: Option<Coverage>,
     future_ms: Vec<u64>,
@@ -107,7 +112,8 @@ struct Writing {
 
 #[derive(Clone, Debug)]
 enum OperationKind {
-    Put(Value),
+    /// A put of a value, with its deadline in milliseconds since 1970 if it expires.
+    Put(Value, Option<u64>),
     Get,
     Remove,
     /// A background operation that restamps an item.
@@ -161,17 +167,29 @@ struct Operation {
     lone: Option<Lone>,
     /// `consistency` was `Quorum`, and is lowered for that reason.
     is_lowered: bool,
+    /// The place of this write in the key's history.
+    reading: Option<reading::Place>,
+    /// A replica had a newer version than that of an [`OperationKind::WriteAt`].
+    is_superseded: bool,
+    /// A remove writes its tombstone although the key had no value to read.
+    finds_no_value: bool,
 }
 
 impl Operation {
     /// Starts another attempt to write an item. `found` is set for the write-back of a read.
-    fn begin_attempt(&mut self, item: Item, write: Write, found: Option<Coverage>) {
+    fn begin_attempt(
+        &mut self,
+        (item, segment): (Item, Option<Box<Item>>),
+        write: Write,
+        found: Option<Coverage>,
+    ) {
         if found.is_none() && matches!(self.kind, OperationKind::Remove) {
             self.tombstones.push(item.record.version);
         }
         self.attempt += 1;
         self.step = Step::Writing(Box::new(Writing {
             item,
+            segment,
             write,
             found,
             future_ms: Vec::new(),
@@ -191,6 +209,13 @@ impl Operation {
         };
         if is_waiting && self.call.is_some() {
             self.deadline = self.deadline.max(self.disks_awake_at);
+        }
+    }
+
+    fn segment(&self) -> Option<&Item> {
+        match &self.step {
+            Step::Writing(writing) => writing.segment.as_deref(),
+            _ => None,
         }
     }
 
@@ -232,6 +257,7 @@ pub(super) struct Operations {
     background: background::Background,
     blocks: file::BlockQueue,
     mutations: mutate::Mutations,
+    readings: reading::Readings,
 }
 
 /// The key-value part of a board: the operations that it coordinates, and other boards' requests to
@@ -242,6 +268,7 @@ pub(super) struct Bucket {
     version_checks: replica::VersionChecks,
     scans: scan::Scans,
     listings: listing::Listings,
+    deadlines: expiry::Deadlines,
 }
 
 impl Bucket {
@@ -270,6 +297,7 @@ impl Operations {
     fn remove(&mut self, id: u64) -> Option<Box<Operation>> {
         let operation = self.running.remove(&id)?;
         self.bytes -= operation.bytes;
+        operation.reading.inspect(|it| self.readings.release(*it));
         self.drop_obsolete_timers();
         Some(operation)
     }
@@ -286,21 +314,25 @@ impl Bucket {
         cx: &mut Context,
         call: CallId,
         key: Key,
-        value: Option<Value>,
+        (value, ttl_s): (Value, Option<u32>),
         consistency: Consistency,
     ) -> Result<Option<Reply>, CallError> {
-        let Some(value) = value else {
-            return Err(Rejection::MissingValue.into());
+        let (what, max) = match self.operations.readings.is_kept(&key) {
+            true => ("the value of a key with history", READING_BYTES_MAX),
+            false => ("the value", limit::VALUE_BYTES_MAX),
         };
         let got = value.bytes().len();
-        if got > limit::VALUE_BYTES_MAX {
-            return Err(CallError::TooLarge {
-                what: "the value",
-                got,
-                max: limit::VALUE_BYTES_MAX,
-            });
+        if got > max {
+            return Err(CallError::TooLarge { what, got, max });
         }
-        self.begin_operation(cx, call, OperationKind::Put(value), key, consistency)
+        let deadline_ms = ttl_s.map(|it| expiry::deadline_after(cx, it)).transpose()?;
+        if consistency == Consistency::Quorum
+            && let Some(reply) = self.buffer(cx, &key, &value, deadline_ms)
+        {
+            return Ok(Some(reply));
+        }
+        let kind = OperationKind::Put(value, deadline_ms);
+        self.begin_operation(cx, call, kind, key, consistency)
     }
 
     pub(super) fn get(
@@ -355,11 +387,12 @@ impl Bucket {
         consistency: Consistency,
     ) {
         let id = cx.out.next_id();
+        let reading = self.operations.readings.take_flushed(call);
         // Computed before the key is cloned, so that all steps of the operation share one hash.
         key.cell();
         let is_block = object::key::is_block(&key);
         let bytes = match &kind {
-            OperationKind::Put(value) => value.bytes().len(),
+            OperationKind::Put(value, _) => value.bytes().len(),
             OperationKind::WriteAt(record) => {
                 record.value.as_ref().map_or(0, |it| it.bytes().len())
             }
@@ -367,7 +400,7 @@ impl Bucket {
             _ => 0,
         };
         // The write of a block may wait behind twice as many others as a read.
-        let turns = 1 + usize::from(is_block && matches!(kind, OperationKind::Put(_)));
+        let turns = 1 + usize::from(is_block && matches!(kind, OperationKind::Put(..)));
         let extra_time = limit::OPERATION_TIME_PER_KIB * (turns * bytes / 1_024) as u32;
         let operation = Operation {
             call: Some(call),
@@ -388,6 +421,9 @@ impl Bucket {
             is_block,
             lone: None,
             is_lowered: false,
+            reading,
+            is_superseded: false,
+            finds_no_value: false,
         };
         self.operations.insert(id, Box::new(operation));
         self.operations
@@ -411,7 +447,7 @@ impl Bucket {
             return;
         }
         match operation.kind {
-            OperationKind::Put(ref value) => {
+            OperationKind::Put(ref value, _) => {
                 let value = Some(value.clone());
                 self.start_write(cx, id, value, None);
             }

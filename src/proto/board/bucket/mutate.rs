@@ -262,7 +262,7 @@ impl Bucket {
             return;
         };
         let (key, coverage) = (operation.key.clone(), read.coverage());
-        let current = read.newest().cloned();
+        let current = read.newest().cloned().map(|it| expiry::hidden(cx, it));
         if !read.has_all_available() {
             return self.fail(cx, id, coverage.acks, 0);
         }

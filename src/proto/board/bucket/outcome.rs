@@ -195,7 +195,8 @@ impl Bucket {
         };
         match operation.kind {
             OperationKind::Remove => {
-                self.start_write(cx, id, None, None);
+                // The tombstone is written anyway, because other boards may judge the time otherwise.
+                self.start_removal(cx, id, !cx.is_expired(&record.version));
             }
             _ if stale && operation.consistency != Consistency::One => {
                 cx.counters.count("read_repairs");
@@ -212,26 +213,43 @@ impl Bucket {
         record: Record,
         coverage: Coverage,
     ) {
-        let result = match record.value {
-            Some(value) => Ok(Reply::Value {
-                value: merge::shown(value, &record.version),
-                version: record.version,
-                coverage,
-            }),
-            // The tombstone could not be written back, so the removal is not certain.
-            None => {
-                self.fail(cx, id, coverage.acks, 0);
-                return;
-            }
+        let Some(operation) = self.operations.running.get(&id) else {
+            return;
         };
+        if record.value.is_none() {
+            // The tombstone could not be written back, so the removal is not certain.
+            return self.fail(cx, id, coverage.acks, 0);
+        }
+        let readings = &self.operations.readings;
+        let result = reply_to_get(cx, readings.newest(&operation.key, record), coverage);
         self.end(cx, id, result);
+    }
+
+    /// Writes the tombstone of a remove. `existed` says whether clients could read a value.
+    fn start_removal(&mut self, cx: &mut Context, id: u64, existed: bool) {
+        if let Some(operation) = self.operations.running.get_mut(&id) {
+            operation.finds_no_value = !existed;
+        }
+        self.start_write(cx, id, None, None);
     }
 
     pub(super) fn on_not_found(&mut self, cx: &mut Context, id: u64, newest: Option<Version>) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
+        let readings = &self.operations.readings;
+        let buffered = readings.buffered(&operation.key);
+        let buffered = buffered.filter(|it| Some(it.version) > newest);
         let result = match operation.kind {
+            OperationKind::Get if let Some(record) = buffered => {
+                reply_to_get(cx, record.clone(), Coverage::default())
+            }
+            // Any board may have buffered a value, which would outlive a remove without a tombstone.
+            OperationKind::Remove
+                if operation.tombstones.is_empty() && readings.may_buffer(&operation.key) =>
+            {
+                return self.start_removal(cx, id, buffered.is_some());
+            }
             _ if cx.data.is_in_doubt && newest.is_none() && !operation.is_block => {
                 Err(Unavailability::RecordsUndecided.into())
             }
@@ -271,18 +289,22 @@ impl Bucket {
             operation.deadline = cx.now.time + STRAGGLER_TIME * 2;
             operation.hedged = false;
             let result = match (found, &record.value) {
-                (Some(coverage), Some(value)) => Ok(Reply::Value {
-                    value: merge::shown(value.clone(), &record.version),
-                    version: record.version,
-                    coverage,
-                }),
-                (Some(_), None) if matches!(operation.kind, OperationKind::Get) => {
-                    Err(CallError::NotFound)
+                (Some(coverage), value)
+                    if value.is_some() || matches!(operation.kind, OperationKind::Get) =>
+                {
+                    let readings = &self.operations.readings;
+                    reply_to_get(cx, readings.newest(key, record.clone()), coverage)
                 }
                 (found, _) => Ok(Reply::Written {
                     node: primary_of(cx, key),
                     version: record.version,
-                    existed: operation.tombstones.contains(&record.version),
+                    existed: match operation.kind {
+                        OperationKind::WriteAt(_) => !operation.is_superseded,
+                        _ => {
+                            operation.tombstones.contains(&record.version)
+                                && !operation.finds_no_value
+                        }
+                    },
                     coverage: found.unwrap_or(coverage),
                 }),
             };
@@ -360,7 +382,11 @@ impl Bucket {
 
     pub(super) fn outcome_of(&self, id: u64) -> Option<WriteOutcome> {
         let operation = self.operations.running.get(&id)?;
-        match (&operation.kind, operation.exposed > 0) {
+        // The next write of a segment carries the readings of failed ones too.
+        match (
+            &operation.kind,
+            operation.exposed > 0 || operation.reading.is_some(),
+        ) {
             (OperationKind::Get | OperationKind::StrictRead, _) => None,
             (_, true) => Some(WriteOutcome::Unknown),
             (_, false) => Some(WriteOutcome::NotWritten),
@@ -486,6 +512,16 @@ impl Bucket {
     }
 }
 
+/// Returns the value of a record as clients see it.
+fn reply_to_get(cx: &Context, record: Record, coverage: Coverage) -> Result<Reply, CallError> {
+    let Record { version, value } = expiry::hidden(cx, record);
+    Ok(Reply::Value {
+        value: merge::shown(value.ok_or(CallError::NotFound)?, &version),
+        version,
+        coverage,
+    })
+}
+
 /// Ends a read without its outstanding replies, unless it needs those of disks that spin up.
 fn stop_waiting(read: &mut Read, may_spin_up: bool) {
     let mut rest = read.clone();
@@ -511,7 +547,7 @@ fn is_last_replica(cx: &Context, operation: &Operation) -> bool {
         && !(cx.is_resyncing || cx.is_rejoining())
 }
 
-fn primary_of(cx: &mut Context, key: &Key) -> Id {
+pub(super) fn primary_of(cx: &mut Context, key: &Key) -> Id {
     let primary = cx
         .current_view()
         .and_then(|view| view.primary(&key.point()));

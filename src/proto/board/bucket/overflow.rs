@@ -67,7 +67,7 @@ pub(super) fn likely_holders(cx: &mut Context, key: &Key) -> Option<CopySets> {
 /// that has refused it has reported that it is full.
 pub(super) fn may_succeed_elsewhere(cx: &Context, operation: &Operation) -> bool {
     operation.is_block
-        && matches!(operation.kind, OperationKind::Put(_))
+        && matches!(operation.kind, OperationKind::Put(..))
         && operation.refusal.is_some()
         && operation.retries < REFUSED_RETRIES_MAX
         && cx.storage_members().nth(1).is_some()

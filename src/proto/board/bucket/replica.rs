@@ -117,6 +117,7 @@ impl Bucket {
             agreement: write.agreement,
         };
         let mut batch = cx.item_batch(write.item, write.patient);
+        (batch.changes).splice(..0, write.segment.map(|it| Change::Merge(*it)));
         if is_lone == Some(true) {
             accepted.agreement = cx.placement_digest();
             cx.note_lone_write(&accepted.key, &mut batch);

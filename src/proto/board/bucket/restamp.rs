@@ -146,7 +146,7 @@ impl Bucket {
                 theirs
             }
             _ => Record {
-                version: fresh,
+                version: roundel_base::expiry::carry_over(&old.version, fresh),
                 value: old.value,
             },
         };

@@ -90,7 +90,7 @@ impl Bucket {
     ) {
         let result = match result {
             Ok(Loaded::Page { items, next }) => {
-                let (items, next) = to_page(items, next, limit::PAGE_ITEMS_MAX, Form::Shown);
+                let (items, next) = to_page(cx, items, next, limit::PAGE_ITEMS_MAX, Form::Shown);
                 Ok(Reply::Page {
                     items,
                     next,
@@ -259,20 +259,20 @@ impl Bucket {
                 let item = scan.old.remove_entry(&key);
                 scan.newest.extend(item);
             }
-            let reply = scan.page();
+            let reply = scan.page(cx);
             cx.out.answer(scan.call, Ok(reply));
         }
     }
 }
 
 impl Scan {
-    fn page(&mut self) -> Reply {
+    fn page(&mut self, cx: &Context) -> Reply {
         let limit = self.request.limit.clamp(1, limit::PAGE_ITEMS_MAX);
         let horizon = self.horizon.take();
         let within = |item: &Item| horizon.as_ref().is_none_or(|horizon| item.key <= *horizon);
         let items = std::mem::take(&mut self.newest).into_values();
         let items = items.take_while(within).collect();
-        let (items, next) = to_page(items, horizon, limit, self.form);
+        let (items, next) = to_page(cx, items, horizon, limit, self.form);
         Reply::Page {
             items,
             next,
@@ -308,6 +308,7 @@ fn merge_items(merged: &mut BTreeMap<Key, Item>, items: Vec<Item>) {
 /// Converts sorted records to a page of at most `limit` items. Returns it with the key to continue
 /// after, which is `next` if all fit.
 fn to_page(
+    cx: &Context,
     records: Vec<Item>,
     next: Option<Key>,
     limit: usize,
@@ -319,7 +320,7 @@ fn to_page(
         let is_listed = match form {
             Form::Shown => {
                 *value = value.take().map(|value| merge::shown(value, version));
-                value.is_some()
+                value.is_some() && !cx.is_expired(version)
             }
             Form::Stored => !is_strong(&item.key),
         };

@@ -20,6 +20,7 @@ fn start_unanswered_put() -> (World, CallId, u64) {
         key: Key::new("k").unwrap(),
         value: Value::Json("1".into()),
         consistency: Consistency::Quorum,
+        ttl_s: None,
     };
     let call = world.call(0, put);
     let running = &world.board(0).bucket.operations.running;

@@ -1,6 +1,7 @@
 //! The write phase of an operation: chooses the record and its replicas, and sends it to them.
 
 use super::*;
+use roundel_base::expiry::with_deadline;
 use roundel_base::pair::PairState;
 
 impl Bucket {
@@ -83,9 +84,9 @@ impl Bucket {
             write.defer_one_sync(&mut targets, record.version.stamp.wall_ms() / DEFER_TURN_MS);
         }
         let item = Item { key, record };
-
+        let segment = found.map_or_else(|| self.segment_for(cx, id, &item), |_| None);
         if let Some(operation) = self.operations.running.get_mut(&id) {
-            operation.begin_attempt(item.clone(), write, found);
+            operation.begin_attempt((item.clone(), segment), write, found);
         }
         self.count_hints(cx, id);
         self.send_writes(cx, id, &item, targets);
@@ -103,6 +104,10 @@ impl Bucket {
                 merge::restamped(record.clone(), fresh, &|stamp| cx.is_future(stamp))
             }
             Some(OperationKind::Mutate(Some(record))) => record.clone(),
+            Some(OperationKind::Put(_, Some(deadline_ms))) => Record {
+                version: with_deadline(cx.next_version(), *deadline_ms),
+                value,
+            },
             _ => Record {
                 version: cx.next_version(),
                 value,
@@ -150,6 +155,7 @@ impl Bucket {
                     taken,
                     patient: target.patient,
                     item: item.clone(),
+                    segment: operation.segment().cloned().map(Box::new),
                 };
                 cx.send(&target.to, &Message::ReplicaWrite(write));
             }
@@ -173,6 +179,8 @@ impl Bucket {
         let stamp = item.record.version.stamp;
         let mut batch = cx.item_batch(item, target.patient);
         let running = self.operations.running.get(&operation);
+        let segment = running.and_then(|it| it.segment().cloned());
+        batch.changes.splice(..0, segment.map(Change::Merge));
         if running.is_some_and(|it| it.lone.is_some()) {
             cx.note_lone_write(&key, &mut batch);
         }

@@ -2,6 +2,7 @@
 
 use super::Context;
 use roundel_base::call::Consistency;
+use roundel_base::expiry;
 use roundel_base::limit;
 use roundel_base::merge;
 use roundel_base::time::{Now, WallTime};
@@ -23,6 +24,12 @@ impl Context {
     pub(in crate::board) fn median_ms(&self) -> Option<u64> {
         self.clock
             .median_ms(self.unguessed_now(), &self.peer_clocks)
+    }
+
+    /// Returns whether the value with this version has passed its deadline. While no clock is set,
+    /// none has.
+    pub(in crate::board) fn is_expired(&self, version: &Version) -> bool {
+        expiry::deadline_ms(version).is_some_and(|at| self.median_ms() >= Some(at))
     }
 
     /// Returns the other boards' time, if this board has only a guess and they have more.

@@ -16,6 +16,8 @@ pub(in crate::board) struct FileState {
     pub(in crate::board) is_raised: bool,
     /// The same for format 4.
     pub(in crate::board) has_history: bool,
+    /// The same for format 5.
+    pub(in crate::board) has_readings: bool,
     /// A filter for each freeing cycle in progress, by the board that leads it.
     pub(in crate::board) filters: BTreeMap<Id, ExtentFilter>,
     /// Unused blocks are being dropped. Anti-entropy pauses, or it would copy them back.

@@ -41,6 +41,7 @@ impl Context {
         match (self.files.is_raised, self.files.has_history) {
             (false, _) => Format::Keys,
             (true, false) => Format::Files,
+            (true, true) if self.files.has_readings => Format::Readings,
             (true, true) => Format::History,
         }
     }
@@ -49,8 +50,18 @@ impl Context {
     pub(in crate::board) fn formats(&self) -> RangeInclusive<Format> {
         match self.is_on_trial {
             true => self.format()..=self.format(),
-            false => self.format()..=Format::History,
+            false => self.format()..=Format::Readings,
         }
+    }
+
+    /// Returns an online member that runs the last release, and so cannot parse newer messages.
+    pub(in crate::board) fn outdated_member(&self) -> Option<Id> {
+        let is_outdated = |id: &Id| {
+            let linked = self.linked.get(id).map(|it| &it.contact);
+            (linked.or_else(|| self.roster_contact(id)))
+                .is_some_and(crate::migrate::hello::is_last_release)
+        };
+        self.online_peers().into_iter().find(is_outdated)
     }
 
     /// Returns a name for the stored ring on which its boards agree: that of the lowest id.

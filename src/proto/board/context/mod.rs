@@ -13,6 +13,7 @@ mod notice;
 pub(in crate::board) mod pace;
 mod pair;
 mod pending;
+mod purpose;
 mod record_walk;
 pub(in crate::board) mod spin_up;
 mod sync_state;
@@ -21,6 +22,9 @@ pub(in crate::board) use counter::Counters;
 pub(in crate::board) use data::{AsideReason, DataEvent, DataLoad, DataStore, FormerStore};
 pub(in crate::board) use notice::{JoinRequest, Notice, StrongPage};
 pub(in crate::board) use pair::{ALONE_TIME, Lone, lone_digest};
+pub(in crate::board) use purpose::{
+    AcceptedWrite, CallPurpose, LoadPurpose, PeerPage, StorePurpose, Timer,
+};
 pub(in crate::board) use record_walk::RecordWalk;
 pub(in crate::board) use sync_state::{Leaving, PartitionRecord};
 
@@ -41,18 +45,14 @@ use crate::ring::structure::Structure;
 use crate::roster::Roster;
 use pace::Pacer;
 use pending::Pending;
-use roundel_base::call::{CallError, CallId, Unavailability};
+use roundel_base::call::{CallError, Rejection, Unavailability};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
-use roundel_base::item::Key;
 use roundel_base::member::{Contact, IncarnationId, RingMode};
-use roundel_base::pointer::QueryId;
 use roundel_base::rng::{Rng, RngExt};
-use roundel_base::store::{Batch, Load, LoadId, StoreId};
+use roundel_base::store::{Batch, Change, Load, LoadId, StoreId};
 use roundel_base::time::{Now, Time};
-use roundel_base::version::Stamp;
-use roundel_wire::peer::PlacementDigest;
-use roundel_wire::peer::block::Comparing;
+use roundel_wire::peer::follow::Commit;
 
 /// The configuration that a board starts with.
 pub struct Settings {
@@ -114,212 +114,6 @@ pub(in crate::board) enum Rejoin {
     Offering,
     /// The board sets its remaining items aside, and then joins as a new member.
     Discarding,
-}
-
-/// A timer. Handlers check the current state and ignore a timer that is obsolete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::board) enum Timer {
-    LinkOpen(LinkId),
-    LinkIdle,
-    RingCall(u64),
-    Bootstrap,
-    Connect(Id),
-    Reconnect,
-    Gossip,
-    FlushGossip,
-    Handoff,
-    RequestRanges,
-    LeaveDeadline,
-    PersistRoster,
-    RingTick,
-    EnterRing,
-    Removal,
-    Pace,
-    AntiEntropy,
-    Comparison(u64),
-    HintReview,
-    Discard,
-    Keys,
-    KeyringRetry,
-    /// A revoked board takes a new identity.
-    Reset,
-    Rotation,
-    Privacy,
-    VerifyUnknown,
-    Code,
-    CallBack,
-    Strong,
-    Files,
-    Integrity,
-    Pair,
-    Uplink,
-    Program,
-    Schedule,
-    Sweep,
-}
-
-/// The items of a page that the scanning board already holds.
-#[derive(Clone, Debug)]
-pub(in crate::board) struct PeerPage {
-    /// The last key of that page. `None` means to the end.
-    pub(in crate::board) until: Option<Key>,
-    /// The first eight bytes of each item's digest.
-    pub(in crate::board) digests: Vec<[u8; 8]>,
-}
-
-/// The purpose of a pending load.
-#[derive(Clone, Debug)]
-pub(in crate::board) enum LoadPurpose {
-    LocalRead(u64),
-    PeerRead {
-        from: Id,
-        operation: u64,
-    },
-    List(CallId),
-    PeerList {
-        from: Id,
-        call: u64,
-    },
-    /// A page for a board that already holds some of its items.
-    PeerDiffering {
-        from: Id,
-        call: u64,
-        peer_page: PeerPage,
-    },
-    /// A large value of such a page.
-    PeerValue {
-        task: u64,
-        position: usize,
-        key: Key,
-    },
-    ScanLocal(u64),
-    HandoffPage,
-    /// The value for this write of a handoff.
-    HandoffItem(u64),
-    Discard,
-    VersionCheck {
-        task: u64,
-        position: u32,
-    },
-    SyncBegin(u64),
-    SyncAnswer {
-        from: Id,
-        operation: u64,
-        request: Box<Comparing>,
-        /// The request came as a `BlockMessage`.
-        names_ranges: bool,
-    },
-    TombstoneCount,
-    TombstonePage,
-    /// An item whose timestamp is too far in the future.
-    Restamp(Key),
-    StrongRows,
-    /// A page of records or blocks for a freeing cycle.
-    Scan {
-        leader: Id,
-        cycle: u64,
-    },
-    /// A read that only this board answers.
-    OwnRecord(CallId, Key),
-    Usage {
-        from: Id,
-    },
-    Data(DataLoad),
-    /// A page of files for the comparison with this number.
-    Rescue(u64),
-    /// A page of keys for triggers.
-    Sweep,
-    /// A step of adding up the data for a merge.
-    Weight,
-}
-
-/// A write that this board accepted, as a replica or as a hint for an offline board.
-#[derive(Clone, Debug)]
-pub(in crate::board) struct AcceptedWrite {
-    /// The key that was written.
-    pub(in crate::board) key: Key,
-    /// The timestamp of the write.
-    pub(in crate::board) stamp: Stamp,
-    /// The write is a hint for an offline board.
-    pub(in crate::board) hint: bool,
-    /// The placement digest of the key at the time of the write ([`View::agreement`]).
-    pub(in crate::board) agreement: PlacementDigest,
-}
-
-/// The purpose of a pending store.
-#[derive(Clone, Debug)]
-pub(in crate::board) enum StorePurpose {
-    LocalWrite {
-        operation: u64,
-        attempt: u32,
-        accepted: AcceptedWrite,
-    },
-    PeerWrite {
-        from: Id,
-        operation: u64,
-        accepted: AcceptedWrite,
-    },
-    Roster,
-    Dropped(usize),
-    Discarded,
-    Collected,
-    /// The metas that record damage to the store.
-    DamageFlag,
-    /// The record of the identity, with the address of the clone to which this board yields.
-    Identity(Option<Box<SocketAddr>>),
-    /// The removal of the program, with which a revoked board begins its reset.
-    Reset,
-    /// The checkpoints, with the one that is new.
-    Lineage(Option<Box<roundel_base::integrity::Checkpoint>>),
-    /// A batch of the consensus machine.
-    Strong(u64),
-    StrongMeta,
-    /// The grant that allows the given board to found the voter group.
-    StrongGrant(Id),
-    StrongFounded,
-    Raise,
-    Awaited,
-    /// A step of a freeing cycle.
-    Scan {
-        leader: Id,
-        cycle: u64,
-    },
-    Program,
-    Data(DataStore),
-    /// The mandate of a pair.
-    Pair,
-    /// The files that the comparison with this number brings back.
-    Rescue(u64),
-    /// The progress of long timers.
-    Schedule,
-}
-
-/// The purpose of a ring call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::board) enum CallPurpose {
-    Join,
-    Exchange,
-    RemovalVote,
-    /// A step of a census.
-    Census,
-    /// A roster exchange after a replica refused this operation.
-    ExchangeFor(u64),
-    List {
-        scan: u64,
-    },
-    /// A step of the walk before a scan.
-    Walk {
-        scan: u64,
-    },
-    Forward(CallId),
-    /// Like `Forward`, for a request that the other board passes on to a site.
-    ForwardToSite(CallId),
-    /// A pointer request in mode `partial`.
-    Pointers(QueryId),
-    /// An operation that is delegated to its coordinator.
-    Delegate(u64),
-    /// A page of files for the comparison with this number.
-    Rescue(u64),
 }
 
 /// Interval at which a board without a ring reviews its discovery hints.
@@ -400,6 +194,8 @@ pub(in crate::board) struct Context {
     pub(in crate::board) is_clock_guessed: bool,
     pub(in crate::board) loads: Pending<LoadId, LoadPurpose>,
     pub(in crate::board) stores: Pending<StoreId, StorePurpose>,
+    /// The clients' keys in those of the `stores` that have any.
+    pub(in crate::board) commits: Pending<StoreId, Vec<Commit>>,
     /// The time since which `stores` has not been empty.
     pub(in crate::board) storing_since: Time,
     pub(in crate::board) spin_up: spin_up::SpinUp,
@@ -465,6 +261,7 @@ impl Context {
             is_clock_guessed: false,
             loads: Pending::new(),
             stores: Pending::new(),
+            commits: Pending::new(),
             storing_since: Time::ZERO,
             spin_up: spin_up::SpinUp::new(now.time),
             pace: Pacer::default(),
@@ -485,7 +282,11 @@ impl Context {
     /// Queues a write to the store. `purpose` selects the handler of the result. A message can be
     /// held back until the write is durable by naming the returned id.
     pub(in crate::board) fn store(&mut self, batch: Batch, purpose: StorePurpose) -> StoreId {
+        let commits = Vec::from_iter(batch.changes.iter().filter_map(commit_of));
         let id = self.out.store(batch);
+        if !commits.is_empty() {
+            self.commits.push(id, commits);
+        }
         if self.stores.iter().next().is_none() {
             self.storing_since = self.now.time;
         }
@@ -525,11 +326,32 @@ impl Context {
         }
     }
 
+    /// Fails unless the ring can have expiring values, a history of keys and followers.
+    pub(in crate::board) fn check_readings(&self) -> Result<(), CallError> {
+        self.check_ring()?;
+        match self.outdated_member() {
+            _ if self.is_partial() => Err(Rejection::ReadingsNeedFullMode.into()),
+            Some(id) => Err(Unavailability::NeedsRelease(self.name_of(&id)).into()),
+            None => Ok(()),
+        }
+    }
+
     pub(in crate::board) fn check_store(&self) -> Result<(), CallError> {
         match &self.phase {
             Phase::Starting => Err(Unavailability::Starting.into()),
             Phase::Failed(reason) => Err(Unavailability::StoreFailed(reason.clone()).into()),
             _ => Ok(()),
         }
+    }
+}
+
+fn commit_of(change: &Change) -> Option<Commit> {
+    match change {
+        Change::Merge(item) if !item.key.is_own() => Some(Commit {
+            key: item.key.clone(),
+            version: item.record.version,
+            is_removal: item.record.value.is_none(),
+        }),
+        _ => None,
     }
 }

@@ -5,6 +5,7 @@ use crate::board::bucket::{Form, check_mutation};
 use crate::board::context::{CallPurpose, Context};
 use crate::board::trust::Absence;
 use crate::board::{Board, chord};
+use crate::session::Format;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::strong::etcd::EtcdCall;
@@ -43,6 +44,12 @@ impl Board {
             Call::Strong(StrongCall::Etcd(ref etcd)) if needs_raise(cx, etcd) => {
                 self.files.raise_ring(cx, id, Some(Box::new(call)))
             }
+            Call::Put { .. } | Call::Mutate { .. } if self.bucket.needs_format_5(cx, &call) => {
+                let next = Some(Box::new(call));
+                self.files.raise_to(cx, id, Format::Readings, next)
+            }
+            Call::PrepareReadings => self.files.raise_for_history(cx, id, Format::Readings),
+            Call::Follow(request) => self.follow.begin(cx, id, request).map(|()| None),
             Call::File(call) => self.call_file(id, call),
             Call::Resume => {
                 self.member.stop_waiting(cx);
@@ -120,6 +127,9 @@ impl Board {
             Call::Leave(LeaveMode::Orderly) => self.member.leave(cx, Some(id)),
             Call::Leave(LeaveMode::Immediate) => self.member.leave_immediately(cx).map(Some),
             Call::Pause => {
+                if self.bucket.flush_before_stop(cx, id) {
+                    return Ok(None);
+                }
                 self.pair.resign(cx);
                 self.strong.prepare_stop(cx, id);
                 Ok(None)
@@ -209,11 +219,12 @@ impl Board {
                 key,
                 value,
                 consistency,
+                ttl_s,
             } => {
                 if key.is_own() {
                     self.files.note_write(cx, &key, &value);
                 }
-                bucket.put(cx, id, key, Some(value), consistency)
+                bucket.put(cx, id, key, (value, ttl_s), consistency)
             }
             Call::Remove { key, consistency } => bucket.remove(cx, id, key, consistency),
             Call::Get { key, consistency } => bucket.get(cx, id, key, consistency),

@@ -72,6 +72,7 @@ impl Board {
             Message::Strong(_) if is_rolled_back(cx, &self.member, &from) => {}
             Message::Strong(message) => self.strong.handle_message(cx, from, message),
             Message::File(message) => self.files.handle(cx, from, message),
+            Message::Follow(message) => self.follow.handle(cx, from, message),
             Message::Integrity(message) => self.handle_integrity_message(from, message),
             Message::Program(message) => self.handle_program_message(from, message),
             Message::Code(_) => self.trust.cancel_code(),
@@ -388,6 +389,7 @@ impl Board {
         self.bucket.on_peer_failed(&mut self.cx, peer, may_resend);
         self.strong.handle_offline(&mut self.cx, peer);
         self.program.on_peer_failed(peer);
+        self.follow.on_boards_changed(&mut self.cx);
         self.files.on_peer_failed(&mut self.cx, peer);
         self.integrity.on_peer_failed(&mut self.cx, peer);
     }

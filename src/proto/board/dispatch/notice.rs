@@ -95,6 +95,8 @@ impl Board {
                     self.integrity.handle_event(cx, event);
                 }
                 self.repair.discard_items(cx);
+                self.bucket.find_deadlines(cx);
+                self.follow.restart_followers();
             }
             Notice::Data(event) => self.handle_data_event(event),
             Notice::Compare(id) => self.repair.compare_soon(cx, id),
@@ -125,6 +127,7 @@ impl Board {
                 }
             }
             Notice::EntriesChanged => {
+                self.follow.on_boards_changed(cx);
                 self.pair.advance(cx);
                 self.strong.handle_membership_change(cx);
                 self.program.members_changed(cx);
@@ -147,6 +150,7 @@ impl Board {
             Notice::RingChanged { .. } => self.program.prepare_for_ring(cx),
             Notice::ContactLearnt(contact) => self.chord.learn(*contact),
             Notice::PeerOnline(id) => {
+                self.follow.on_boards_changed(cx);
                 self.pair.on_reachable(cx, &id);
                 self.strong.handle_membership_change(cx);
                 self.files.note_garbage(cx);

@@ -2,6 +2,7 @@
 
 use crate::board::Board;
 use crate::board::context::LoadPurpose;
+use crate::session::Format;
 use roundel_base::call::{
     Call, CallError, CallId, Consistency, Coverage, Rejection, Reply, Unavailability,
 };
@@ -70,7 +71,7 @@ impl Board {
     fn call_history(&mut self, id: CallId, call: HistoryCall) -> Result<Option<Reply>, CallError> {
         let cx = &mut self.cx;
         match call {
-            HistoryCall::Raise => self.files.raise_for_history(cx, id),
+            HistoryCall::Raise => self.files.raise_for_history(cx, id, Format::History),
             HistoryCall::RecentUsage => self.files.recent_usage(cx, id),
             HistoryCall::Role(key) => {
                 let role = self.files.role(cx, &key);

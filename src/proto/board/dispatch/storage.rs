@@ -63,6 +63,7 @@ impl Board {
             LoadPurpose::TombstoneCount => self.repair.on_tombstone_count(cx, result),
             LoadPurpose::TombstonePage => self.repair.on_tombstone_page(cx, result),
             LoadPurpose::Restamp(key) => self.bucket.on_restamp_loaded(cx, key, result),
+            LoadPurpose::Expiry => self.bucket.on_expiry_page(cx, result),
             LoadPurpose::Sweep => self.scheduler.on_sweep_page(cx, result),
             LoadPurpose::Scan { leader, cycle } => {
                 self.files.on_scan_loaded(cx, (leader, cycle), result)
@@ -90,6 +91,11 @@ impl Board {
         let Some(purpose) = cx.stores.remove(&id) else {
             return;
         };
+        let commits = cx.commits.remove(&id);
+        if let Some(commits) = commits.filter(|_| !result.as_ref().is_err_and(|it| it.is_clean())) {
+            self.bucket.track_deadlines(cx, &commits);
+            self.follow.on_commits(cx, commits);
+        }
         let write = match &purpose {
             StorePurpose::LocalWrite { accepted, .. }
             | StorePurpose::PeerWrite { accepted, .. } => Some(accepted),

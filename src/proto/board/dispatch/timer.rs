@@ -65,6 +65,9 @@ impl Board {
                 Timer::Uplink => self.uplink.advance(cx),
                 Timer::Program => self.program.handle_timeout(cx),
                 Timer::Schedule => self.scheduler.handle_timeout(cx),
+                Timer::Expiry => self.bucket.remove_expired(cx),
+                Timer::Readings => self.bucket.flush_readings(cx),
+                Timer::Follow => self.follow.tick(cx),
                 // Only a wake-up: `settle` loads the next page.
                 Timer::Sweep => {}
             }

@@ -82,6 +82,13 @@ impl Files {
                 let is_ready = Format::History.is_allowed(cx);
                 self.send(cx, from, FileMessage::ReadyForHistory(is_ready));
             }
+            FileMessage::ProbeReadings => {
+                let is_ready = Format::Readings.is_allowed(cx);
+                self.send(cx, from, FileMessage::ReadyForReadings(is_ready));
+            }
+            FileMessage::ReadyForReadings(true) => self.on_ready(cx, from, Format::Readings),
+            FileMessage::ReadyForReadings(false) => self.on_unready(cx, from, Format::Readings),
+            FileMessage::RaisedForReadings => self.on_peer_raised(cx, from, Format::Readings),
             FileMessage::Ready(true) => self.on_ready(cx, from, Format::Files),
             FileMessage::ReadyForHistory(true) => self.on_ready(cx, from, Format::History),
             FileMessage::Ready(false) => self.on_unready(cx, from, Format::Files),

@@ -2,6 +2,8 @@
 //! last release raised a ring only to format 3, which lacks the history. A board that joins such a
 //! ring takes its format, and the service raises it after the update.
 //!
+//! Format 5 follows in the same way, with the first expiring value or history of keys.
+//!
 //! A new ring is raised when it first needs an own key. A board is *ready* unless its image is on
 //! trial, because a rollback must still open the store.
 //!
@@ -26,7 +28,7 @@ use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Unavailabili
 use roundel_base::health::{Board, Problem, Release};
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
-use roundel_base::store::{Batch, Change, META_HISTORY, META_RAISED, StoreError};
+use roundel_base::store::{Batch, Change, META_HISTORY, META_RAISED, META_READINGS, StoreError};
 use roundel_base::time::Time;
 use roundel_wire::peer::file::FileMessage;
 
@@ -93,7 +95,8 @@ impl Files {
         self.raise_to(cx, call, format, next)
     }
 
-    fn raise_to(
+    /// Raises the ring unless it has the format, and then runs `next`.
+    pub(in crate::board) fn raise_to(
         &mut self,
         cx: &mut Context,
         call: CallId,
@@ -108,18 +111,24 @@ impl Files {
         Ok(None)
     }
 
-    /// Raises the ring to format 4 before a change of settings, which every member must receive.
+    /// Raises the ring before a change to the settings of a history, which every member must
+    /// receive.
     pub(in crate::board) fn raise_for_history(
         &mut self,
         cx: &mut Context,
         call: CallId,
+        format: Format,
     ) -> Result<Option<Reply>, CallError> {
         let offline = Vec::from_iter(cx.offline_members().iter().map(|id| cx.name_of(id)));
         if offline.is_empty() {
-            return self.raise_to(cx, call, Format::History, None);
+            return self.raise_to(cx, call, format, None);
         }
+        let subject = match format {
+            Format::Readings => "a history",
+            _ => "a trash",
+        };
         Err(CallError::unavailable(format!(
-            "the settings of a trash change only while all boards are online (offline: {}); \
+            "the settings of {subject} change only while all boards are online (offline: {}); \
              reconnect them, or remove them with `roundel nodes --forget NAME`",
             offline.join(", ")
         )))
@@ -131,11 +140,13 @@ impl Files {
         if format.is_reached(cx) {
             return Ok(());
         } else if self.raise.probe.is_some() {
-            let is_covered = self.raise.format == format || format == Format::Files;
+            let is_covered = self.raise.format >= format;
             return is_covered.then_some(()).ok_or(Unavailability::Busy.into());
         }
-        if cx.is_partial() {
-            return Err(Rejection::FilesNeedFullMode.into());
+        match format {
+            Format::Readings => cx.check_readings()?,
+            _ if cx.is_partial() => return Err(Rejection::FilesNeedFullMode.into()),
+            _ => {}
         }
         if !format.is_allowed(cx) {
             return Err(Unavailability::RaiseNeedsUpdate(cx.name_of(&cx.me)).into());
@@ -156,6 +167,7 @@ impl Files {
             let probe = match format {
                 Format::Keys | Format::Files => FileMessage::Probe,
                 Format::History => FileMessage::ProbeHistory,
+                Format::Readings => FileMessage::ProbeReadings,
             };
             self.send(cx, *other, probe);
         }
@@ -249,13 +261,11 @@ impl Files {
     }
 
     fn raise_self(&mut self, cx: &mut Context, format: Format) {
-        let is_history = format == Format::History;
-        self.raise
-            .probe
-            .take_if(|_| is_history || self.raise.format == format);
+        self.raise.probe.take_if(|_| self.raise.format <= format);
         let is_apart = |it: &mut (Release, Time)| matches!(it.0, Release::CannotMerge(_));
         self.raise.problem.take_if(is_apart);
-        cx.files.has_history |= is_history;
+        cx.files.has_history |= format >= Format::History;
+        cx.files.has_readings |= format >= Format::Readings;
         if !std::mem::replace(&mut cx.files.is_raised, true) {
             self.awaited.ignore_earlier_removals(cx);
         }
@@ -265,6 +275,7 @@ impl Files {
             let raised = match format {
                 Format::Keys | Format::Files => FileMessage::Raised,
                 Format::History => FileMessage::RaisedForHistory,
+                Format::Readings => FileMessage::RaisedForReadings,
             };
             self.send(cx, other, raised);
         }
@@ -278,6 +289,7 @@ impl Files {
         };
         let mut changes = vec![meta(META_RAISED), self.awaited.change()];
         changes.extend(cx.files.has_history.then(|| meta(META_HISTORY)));
+        changes.extend(cx.files.has_readings.then(|| meta(META_READINGS)));
         let batch = Batch::new(changes);
         self.raise.is_storing = true;
         cx.store(batch, StorePurpose::Raise);

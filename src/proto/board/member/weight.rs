@@ -19,6 +19,7 @@ use roundel_base::item::Item;
 use roundel_base::limit;
 use roundel_base::member::{ClusterId, Standing};
 use roundel_base::object::{Object, Stored, key};
+use roundel_base::reading::segment;
 use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_wire::peer::Message;
@@ -48,7 +49,8 @@ fn weight_of(item: &Item) -> u64 {
     let Some(value) = &item.record.value else {
         return 0;
     };
-    if !item.key.is_own() || key::rest(&item.key, key::BUCKETS).is_some() {
+    let has_letter = |letter| key::rest(&item.key, letter).is_some();
+    if !item.key.is_own() || has_letter(key::BUCKETS) || has_letter(segment::LETTER) {
         return item.bytes() as u64;
     }
     let object = key::rest(&item.key, key::OBJECTS).and_then(|_| Object::from_value(value));

@@ -180,6 +180,7 @@ impl Repair {
         };
         let key = pass.page[*position].key.clone();
         let write = ReplicaWrite {
+            segment: None,
             operation,
             agreement: pass.view.agreement([&key.point()]),
             hint: false,

@@ -176,7 +176,7 @@ impl Scheduling {
         cx.out.answer(id, Ok(Reply::Done));
     }
 
-    /// Reports strong keys that this board has removed because their leases expired.
+    /// Reports keys that this board has removed because they or their leases expired.
     pub(super) fn on_keys_expired(&mut self, cx: &mut Context, keys: Vec<Key>, version: Version) {
         for key in keys {
             self.machine

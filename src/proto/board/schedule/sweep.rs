@@ -179,7 +179,8 @@ impl Sweep {
         };
         let selected = heads
             .into_iter()
-            .filter(|(key, head)| head.size.is_some() && is_here(&now, key) && !was_here(key));
+            .filter(|(_, head)| head.size.is_some() && !cx.is_expired(&head.version))
+            .filter(|(key, _)| is_here(&now, key) && !was_here(key));
         let keys = selected.map(|(key, head)| (key, head.version)).collect();
         match next {
             Some(after) => {

@@ -268,6 +268,7 @@ mod tests {
             key: key(name),
             value: value(bytes),
             consistency: Consistency::Quorum,
+            ttl_s: None,
         }
     }
 

@@ -343,6 +343,7 @@ impl<R: Ring> Objects<R> {
             key: T::key(bucket),
             value: Stored::to_value(record),
             consistency,
+            ttl_s: None,
         };
         Ok(self.ring.call(put).await.map(drop)?)
     }

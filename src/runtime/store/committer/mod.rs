@@ -18,8 +18,10 @@ use tokio::sync::mpsc::UnboundedSender;
 use roundel_base::integrity::META_PREVIOUS;
 use roundel_base::item::Item;
 use roundel_base::object::history::is_history_key;
+use roundel_base::reading::is_reading_key;
 use roundel_base::store::{
-    Batch, Change, META_HISTORY, META_OTHERS, META_RAISED, Outcome, StoreError, StoreId,
+    Batch, Change, META_HISTORY, META_OTHERS, META_RAISED, META_READINGS, Outcome, StoreError,
+    StoreId,
 };
 use roundel_base::sync::{lock, read_lock, write_lock};
 use roundel_base::version::Stamp;
@@ -229,7 +231,16 @@ impl Committer {
         let failed = |error: OpenError| StoreError::ReadOnly(error.to_string());
         for change in &batch.changes {
             match change {
-                _ if has_history.load(Ordering::Relaxed) => break,
+                _ if self.shared.has_readings.load(Ordering::Relaxed) => break,
+                Change::Meta { name, .. } if *name == META_READINGS => {
+                    start::raise_for_readings(&self.path).map_err(failed)?;
+                    self.shared.has_readings.store(true, Ordering::Relaxed);
+                }
+                Change::Merge(Item { key, .. }) if is_reading_key(key) => {
+                    let reason = "its format has not been upgraded for the history of keys yet";
+                    return Err(StoreError::ReadOnly(reason.to_owned()));
+                }
+                _ if has_history.load(Ordering::Relaxed) => {}
                 Change::Meta { name, .. } if *name == META_RAISED && !*is_raised.borrow() => {
                     start::raise(&self.path).map_err(failed)?;
                     is_raised.send_replace(true);
@@ -385,6 +396,7 @@ impl Committer {
         self.shared
             .has_history
             .store(db.has_history, Ordering::Relaxed);
+        (self.shared.has_readings).store(db.has_readings, Ordering::Relaxed);
         let damaged = |source| OpenError::Damaged {
             path: self.path.clone(),
             source,
@@ -398,7 +410,11 @@ impl Committer {
                 metas.push((name, Bytes::copy_from_slice(&value)));
             }
         }
-        for (format, is_reached) in [(META_RAISED, db.is_raised), (META_HISTORY, db.has_history)] {
+        for (format, is_reached) in [
+            (META_RAISED, db.is_raised),
+            (META_HISTORY, db.has_history),
+            (META_READINGS, db.has_readings),
+        ] {
             metas.retain(|(name, _)| name != format);
             metas.extend(is_reached.then(|| (format.to_owned(), Bytes::new())));
         }

@@ -26,6 +26,7 @@ fn variant(message: &Message) -> (u8, u8) {
         Message::File(message) => (25, postcard::to_vec(message).unwrap()[0]),
         Message::Integrity(message) => (26, postcard::to_vec(message).unwrap()[0]),
         Message::Block(message) => (27, postcard::to_vec(message).unwrap()[0]),
+        Message::Follow(message) => (28, postcard::to_vec(message).unwrap()[0]),
         Message::Hello(_) => (0, 0),
         Message::HelloAck { .. } => (1, 0),
         Message::Rekey { .. } => (17, 0),
@@ -51,7 +52,7 @@ fn variant(message: &Message) -> (u8, u8) {
             };
             (5, which)
         }
-        Message::ReplicaWrite(_) => (6, 0),
+        Message::ReplicaWrite(write) => (6, u8::from(write.segment.is_some())),
         Message::WriteAck { result, .. } => (7, write_result_variant(result)),
         Message::Read { whole, .. } => (8, u8::from(*whole)),
         Message::ReadReply { result, .. } => {
@@ -211,7 +212,7 @@ fn every_variant_is_generated() {
     let drawn: std::collections::BTreeSet<_> = (0..20_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 15 + 4 + 3 + 2 + 2,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 15 + 4 + 3 + 2 + 2 + 3 + 3 + 1,
         "{drawn:?}"
     );
 }
@@ -236,6 +237,7 @@ fn only_the_write_of_a_block_may_be_overtaken() {
             taken,
             patient,
             item,
+            segment: None,
         })
     };
     let key = key::block(Extent([1; 16]), 2);
@@ -278,6 +280,7 @@ fn full_block_is_decoded_like_any_write_but_without_a_copy() {
                 key,
                 record: Record { version, value },
             },
+            segment: None,
         };
         let message = Message::ReplicaWrite(write);
         let mut frame = Frame::from_datagram(&message.encode()).unwrap();

@@ -11,6 +11,7 @@
 //! A file meets another only in a bucket that two boards of one ring bring.
 
 use crate::board::integrity::lookup::Answer;
+use roundel_base::expiry;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Record};
 use roundel_base::merge;
@@ -54,7 +55,7 @@ pub(in crate::board::integrity) fn addition(
             }
             // A client's write from now on is later.
             let stamp = theirs.stamp.next();
-            record.version = Version { stamp, node: me };
+            record.version = expiry::carry_over(&record.version, Version { stamp, node: me });
         }
         _ => record = merge::imported(record, Stamp(0)),
     }

@@ -108,6 +108,7 @@ impl Naming {
             key: key::before(&format!("{CLAIMS}{name}/{}{end}", claimant(source))),
             value: Value::Binary(Bytes::new()),
             consistency: Consistency::Quorum,
+            ttl_s: None,
         };
         let call = match step {
             Step::CheckingBucket => scan(bucket_key(&name), 1),

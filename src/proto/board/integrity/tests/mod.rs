@@ -63,6 +63,7 @@ fn write(
             key,
             value,
             consistency,
+            ttl_s: None,
         },
         None => Call::Remove { key, consistency },
     };

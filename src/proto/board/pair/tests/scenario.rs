@@ -524,6 +524,7 @@ fn put_in_flight_survives_a_change_of_address() {
             key: roundel_base::item::Key::new("lamp").unwrap(),
             value: roundel_base::item::Value::Json("1".into()),
             consistency: roundel_base::call::Consistency::Quorum,
+            ttl_s: None,
         };
         let (call, endpoint) = (home.world.call(0, put), home.world.nodes[at].endpoint);
         home.world.with_board(at, |board, now| {

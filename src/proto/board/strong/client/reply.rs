@@ -188,5 +188,6 @@ fn coverage(cx: &Context, replicas: u8) -> Coverage {
         acks: replicas.into(),
         hinted: 0,
         degraded: replicas <= 1 && cx.storage_member_ids().len() > 1,
+        is_buffered: false,
     }
 }

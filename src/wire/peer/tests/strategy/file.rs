@@ -19,6 +19,9 @@ pub(super) fn message() -> impl Strategy<Value = FileMessage> {
         Just(FileMessage::ProbeHistory),
         any::<bool>().prop_map(FileMessage::ReadyForHistory),
         Just(FileMessage::RaisedForHistory),
+        Just(FileMessage::ProbeReadings),
+        any::<bool>().prop_map(FileMessage::ReadyForReadings),
+        Just(FileMessage::RaisedForReadings),
         vec((id(), wait), 0..4).prop_map(FileMessage::Awaited),
         (cycle(), placement_digest())
             .prop_map(|(cycle, roster)| FileMessage::Begin { cycle, roster }),

@@ -3,6 +3,7 @@
 mod block;
 mod etcd;
 mod file;
+mod follow;
 mod integrity;
 mod program;
 mod strong;
@@ -242,6 +243,7 @@ fn operation_result() -> impl Strategy<Value = OperationResult> {
             acks,
             hinted,
             degraded,
+            is_buffered: false,
         });
     let value = bytes(300).prop_map(Value::Binary);
     let outcomes = vec![
@@ -500,16 +502,20 @@ pub(super) fn any_message() -> impl Strategy<Value = Message> {
         }),
         (any::<u64>(), ring_call()).prop_map(|(call, body)| Message::RingCall { call, body }),
         (any::<u64>(), ring_reply()).prop_map(|(call, body)| Message::RingReply { call, body }),
-        write.prop_map(|(operation, agreement, (hint, taken, patient), item)| {
-            Message::ReplicaWrite(ReplicaWrite {
-                operation,
-                agreement,
-                hint,
-                taken,
-                patient,
-                item,
-            })
-        }),
+        follow::message().prop_map(Message::Follow),
+        (write, option::of(item())).prop_map(
+            |((operation, agreement, (hint, taken, patient), item), segment)| {
+                Message::ReplicaWrite(ReplicaWrite {
+                    operation,
+                    agreement,
+                    hint,
+                    taken,
+                    patient,
+                    item,
+                    segment: segment.map(Box::new),
+                })
+            }
+        ),
         (any::<u64>(), write_result())
             .prop_map(|(operation, result)| Message::WriteAck { operation, result }),
         (any::<u64>(), placement_digest(), key(), any::<bool>()).prop_map(

@@ -6,6 +6,9 @@
 //!
 //! Source: RFC 9110 §8.8.3, §13.1.1, §13.1.2; RFC 8288 (Link).
 
+pub(super) mod events;
+mod past;
+
 use crate::method::bucket;
 use roundel_base::call::{Call, CallError, Consistency, PageRequest, Reply, StrongCall};
 use roundel_base::item::{Key, Value};
@@ -43,6 +46,9 @@ impl Service {
         let answer = match (request.method.as_str(), encoded_key) {
             ("GET" | "HEAD", "") => self.list_keys(query, context).await,
             (_, "") => return Ok(self.not_allowed("GET, HEAD")),
+            ("GET" | "HEAD", key) if past::is_requested(query) => {
+                Box::pin(past::read(self, key, query, fields, context)).await
+            }
             ("GET" | "HEAD", key) => self.get_key(key, query, fields, context).await,
             ("PUT", key) => {
                 check_encoding(fields)?;
@@ -118,7 +124,8 @@ impl Service {
         let value = body.map(|body| form::value_of_body(fields.content_type.as_deref(), body));
         let value = value.transpose()?.map(check_value_size).transpose()?;
         let is_conditional = fields.if_match.is_some() || fields.if_none_match.is_some();
-        let is_strong_write = is_conditional || ttl_s.is_some();
+        let ordinary_ttl_s = bucket::ordinary_ttl(&key, ttl_s, query.get("type").is_some())?;
+        let is_strong_write = is_conditional || (ttl_s.is_some() && ordinary_ttl_s.is_none());
         let call = match (value, query.get("type")) {
             (Some(_), Some(_)) if is_strong_write => {
                 return Err(Failure::params(
@@ -134,6 +141,7 @@ impl Service {
                 key,
                 value,
                 consistency,
+                ttl_s: ordinary_ttl_s,
             },
             (None, _) => Call::Remove { key, consistency },
         };
@@ -150,14 +158,18 @@ impl Service {
             _ => return Err(unexpected_reply()),
         };
         let (acks, degraded) = (coverage.acks, coverage.degraded);
-        let members = format!("\"version\":\"{version}\",\"acks\":{acks},\"degraded\":{degraded}");
+        let mut members =
+            format!("\"version\":\"{version}\",\"acks\":{acks},\"degraded\":{degraded}");
+        if coverage.is_buffered {
+            members += ",\"buffered\":true";
+        }
         Ok(match body {
             Some(_) => Answer::json(200, format!("{{{members}}}\n")).with("ETag", etag(version)),
             None => Answer::json(200, format!("{{\"removed\":{existed},{members}}}\n")),
         })
     }
 
-    /// Builds a write with an expiry or preconditions, which only strong keys support.
+    /// Builds a write with a lease or preconditions, which only strong keys support.
     async fn strong_write(
         &self,
         key: Key,
@@ -168,8 +180,8 @@ impl Service {
     ) -> Result<Call, Failure> {
         if !is_strong(&key) {
             return Err(Failure::params(format!(
-                "If-Match, If-None-Match and ttl_s apply only to writes of strong keys; name the \
-                 key '{PREFIX}{key}'"
+                "If-Match and If-None-Match apply only to writes of strong keys; name the key \
+                 '{PREFIX}{key}'"
             )));
         }
         let binding = ttl_s.map(LeaseBinding::with_ttl).transpose()?;

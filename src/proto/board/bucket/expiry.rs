@@ -1,0 +1,248 @@
+//! Removes the values whose deadline has passed. Reads hide them from the deadline on.
+//!
+//! Each replica queues the nearest deadlines of what it commits. A pass over its store finds the
+//! others: after a start, and when one that did not fit the queue is due. The first online replica
+//! of a key writes the tombstone, and the others wait their turn in case it does not.
+//!
+//! The tombstone's version is directly above the value's (`base/expiry`), so it is the same from
+//! every board, and removes no later write.
+
+use super::background::BackgroundKind;
+use super::*;
+use crate::board::context::{Rejoin, Timer};
+use roundel_base::expiry::{deadline_ms, tombstone_of};
+use roundel_base::store::ItemFilter;
+use roundel_wire::peer::follow::Commit;
+
+/// The deadlines that are kept in memory.
+const QUEUED_MAX: usize = 8_192;
+/// Each replica waits this much longer than the one before it. A failed removal is repeated after
+/// the same time.
+const TURN_MS: u64 = 10_000;
+/// Removals that are due within this time share their commits.
+const BATCH_MS: u64 = 200;
+/// The clocks may be set at any time, so they are read again after this long.
+const CHECK_MS_MAX: u64 = 10_000;
+/// After a start, the other boards' clocks have this long to outvote a wrong one.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// The pause after a pass, and what each of its pages adds.
+const PASS_PAUSE: Duration = Duration::from_secs(5);
+const PAUSE_PER_PAGE: Duration = Duration::from_millis(100);
+
+/// The deadlines of the values in this board's store.
+#[derive(Debug, Default)]
+pub(super) struct Deadlines {
+    /// The time at which each key is looked at next, in milliseconds since 1970.
+    queue: BTreeSet<(u64, Key)>,
+    /// The version and that time of each key in the queue.
+    queued: BTreeMap<Key, (Version, u64)>,
+    /// The earliest deadline that the store may have outside the queue.
+    unqueued_ms: Option<u64>,
+    pass: Option<Pass>,
+    next_pass: Time,
+    /// The time for which the timer is armed.
+    armed: Option<Time>,
+}
+
+#[derive(Debug, Default)]
+struct Pass {
+    after: Option<Key>,
+    pages: u32,
+    is_loading: bool,
+}
+
+impl Deadlines {
+    /// Notes a version that the store has had. Commits may arrive out of order.
+    fn note(&mut self, key: &Key, version: Version) {
+        if self.queued.get(key).is_some_and(|it| it.0 >= version) {
+            return;
+        }
+        self.remove(key);
+        if let Some(due_ms) = deadline_ms(&version) {
+            self.insert(key.clone(), version, due_ms);
+        }
+    }
+
+    fn insert(&mut self, key: Key, version: Version, due_ms: u64) {
+        self.queue.insert((due_ms, key.clone()));
+        self.queued.insert(key, (version, due_ms));
+        if self.queue.len() > QUEUED_MAX
+            && let Some((last_ms, key)) = self.queue.pop_last()
+        {
+            self.queued.remove(&key);
+            self.unqueued_ms = Some(self.unqueued_ms.map_or(last_ms, |it| it.min(last_ms)));
+        }
+    }
+
+    fn remove(&mut self, key: &Key) -> Option<(Version, u64)> {
+        let (key, (version, due_ms)) = self.queued.remove_entry(key)?;
+        self.queue.remove(&(due_ms, key));
+        Some((version, due_ms))
+    }
+
+    /// Loads the next page of a pass, if one is running or due.
+    fn continue_pass(&mut self, cx: &mut Context, now_ms: u64) {
+        let is_due = self.unqueued_ms.is_some_and(|it| it <= now_ms);
+        if self.pass.is_none() && is_due && self.next_pass <= cx.now.time {
+            (self.pass, self.unqueued_ms) = (Some(Pass::default()), None);
+        }
+        if let Some(pass) = self.pass.as_mut().filter(|it| !it.is_loading) {
+            pass.is_loading = true;
+            let load = Load::Heads {
+                after: pass.after.clone(),
+                prefix: String::new(),
+                which: ItemFilter::Client,
+                items_max: limit::PAGE_ITEMS_MAX,
+                whole_max: 0,
+            };
+            cx.load(load, LoadPurpose::Expiry);
+        }
+    }
+
+    /// Arms the timer for the next deadline, unless it fires earlier.
+    fn arm(&mut self, cx: &mut Context) {
+        let queued_ms = self.queue.first().map(|it| it.0);
+        let pass_ms = self.pass.as_ref().map(|_| 0);
+        let Some(due_ms) = [queued_ms, pass_ms, self.unqueued_ms]
+            .into_iter()
+            .flatten()
+            .min()
+        else {
+            return;
+        };
+        let wait_ms = cx.median_ms().map(|now_ms| due_ms.saturating_sub(now_ms));
+        let wait_ms = wait_ms.map_or(CHECK_MS_MAX, |it| it.clamp(BATCH_MS, CHECK_MS_MAX));
+        let at = cx.now.time + Duration::from_millis(wait_ms);
+        if self.armed.is_none_or(|armed| at < armed) {
+            self.armed = Some(at);
+            cx.rearm(at, Timer::Expiry);
+        }
+    }
+}
+
+impl Bucket {
+    /// Drops the queue, and has a pass find the deadlines that the store holds.
+    pub(in crate::board) fn find_deadlines(&mut self, cx: &mut Context) {
+        if cx.files.has_readings {
+            self.deadlines = Deadlines {
+                unqueued_ms: Some(0),
+                ..Deadlines::default()
+            };
+            self.deadlines.arm(cx);
+        }
+    }
+
+    pub(in crate::board) fn track_deadlines(&mut self, cx: &mut Context, commits: &[Commit]) {
+        if cx.files.has_readings {
+            (commits.iter()).for_each(|it| self.deadlines.note(&it.key, it.version));
+            self.deadlines.arm(cx);
+        }
+    }
+
+    pub(in crate::board) fn on_expiry_page(
+        &mut self,
+        cx: &mut Context,
+        loaded: Result<Loaded, StoreError>,
+    ) {
+        let deadlines = &mut self.deadlines;
+        let Some(Pass { pages, .. }) = deadlines.pass.take_if(|it| it.is_loading) else {
+            return;
+        };
+        deadlines.next_pass = cx.now.time + PASS_PAUSE + PAUSE_PER_PAGE * pages;
+        match loaded {
+            Ok(Loaded::Heads { heads, next }) => {
+                (heads.iter()).for_each(|(key, head)| deadlines.note(key, head.version));
+                deadlines.pass = next.map(|after| Pass {
+                    after: Some(after),
+                    pages: pages + 1,
+                    is_loading: false,
+                });
+            }
+            _ => deadlines.unqueued_ms = Some(0),
+        }
+        self.start_removals(cx);
+    }
+
+    /// Handles the timer.
+    pub(in crate::board) fn remove_expired(&mut self, cx: &mut Context) {
+        self.deadlines.armed = None;
+        self.start_removals(cx);
+    }
+
+    fn start_removals(&mut self, cx: &mut Context) {
+        let is_settled = cx.phase == Phase::Joined
+            && cx.now.time >= cx.started + SETTLE_TIME
+            && !(cx.is_discarding || cx.rejoin != Rejoin::No);
+        if let Some(now_ms) = cx.median_ms().filter(|_| is_settled) {
+            while !self.operations.background.is_full() {
+                match self.deadlines.queue.first().filter(|it| it.0 <= now_ms) {
+                    Some((_, key)) => self.remove_value(cx, key.clone(), now_ms),
+                    None => {
+                        self.deadlines.continue_pass(cx, now_ms);
+                        break;
+                    }
+                }
+            }
+        }
+        self.deadlines.arm(cx);
+    }
+
+    /// Removes a value that is due, if it is this board's turn. A hinted write is left to the
+    /// replica that receives it.
+    fn remove_value(&mut self, cx: &mut Context, key: Key, now_ms: u64) {
+        let Some((version, due_ms)) = self.deadlines.remove(&key) else {
+            return;
+        };
+        let replicas = cx.view().map(|view| view.target(&key.point()));
+        let mut online = replicas.into_iter().flatten().filter(|id| cx.is_online(id));
+        let Some(turn) = online.position(|id| id == cx.me) else {
+            return;
+        };
+        let has_waited = deadline_ms(&version) != Some(due_ms);
+        let later_ms = now_ms + TURN_MS * turn.max(1) as u64;
+        self.deadlines.insert(key.clone(), version, later_ms);
+        if turn == 0 || has_waited {
+            // The median of the clocks has passed the deadline of exactly this version.
+            let tombstone = Record {
+                version: tombstone_of(version),
+                value: None,
+            };
+            let (kind, write) = (
+                BackgroundKind::ExpiredValue,
+                OperationKind::WriteAt(tombstone),
+            );
+            self.start_background(cx, kind, write, key, version);
+        }
+    }
+
+    /// Handles the result of a removal, and fires the triggers unless a later write came first.
+    pub(super) fn on_expired(
+        &mut self,
+        cx: &mut Context,
+        key: Key,
+        version: Version,
+        result: Result<Reply, CallError>,
+    ) {
+        if let Ok(Reply::Written { existed, .. }) = result {
+            let version = tombstone_of(version);
+            self.deadlines.note(&key, version);
+            if existed {
+                let keys = vec![key];
+                cx.notify(Notice::KeysExpired { keys, version });
+            }
+            self.start_removals(cx);
+        }
+    }
+}
+
+/// Returns the deadline of a value that is written now, in milliseconds since 1970.
+pub(super) fn deadline_after(cx: &Context, ttl_s: u32) -> Result<u64, CallError> {
+    let now_ms = cx.median_ms().ok_or(Unavailability::NoClock)?;
+    Ok(now_ms + u64::from(ttl_s) * 1_000)
+}
+
+/// Returns a record without its value, if that has expired.
+pub(super) fn hidden(cx: &Context, mut record: Record) -> Record {
+    record.value.take_if(|_| cx.is_expired(&record.version));
+    record
+}
