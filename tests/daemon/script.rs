@@ -102,12 +102,15 @@ fn invalid_code_is_rejected_and_old_method_stays() {
 }
 
 #[test]
-fn own_method_with_hyphens_takes_precedence_over_the_built_in_spelling() {
+fn own_method_with_hyphens_is_refused_if_new_and_takes_precedence_if_restored() {
     keyed(|board| {
         let count = |name| board.call(name, json!({"key": "n"}));
         assert_eq!(count("add-count").unwrap()["value"], 1);
         let mut own = json!({"name": "add-count", "code": "function add_count() { return 7 }"});
-        board.call("set_method", own.clone()).unwrap();
+        let refused = board.call("set_method", own.clone()).unwrap_err();
+        assert!(reason(&refused).contains("built-in method"), "{refused}");
+        let program = json!({"program": {"methods": [own]}});
+        board.call("set_program", program).unwrap();
         assert_eq!(count("add-count").unwrap(), 7);
         assert_eq!(count("add_count").unwrap()["value"], 2);
         assert_eq!(count("_add-count").unwrap()["value"], 3);

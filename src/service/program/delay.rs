@@ -132,8 +132,7 @@ fn read_delay(service: &Service, params: NewDelay) -> Outcome<Delay> {
                  for five minutes write 300000",
         )
     })?;
-    let method = params.method;
-    check_delayed_method(service, &method)?;
+    let method = check_delayed_method(service, params.method)?;
     let params = params.params.given().map(|value| value.text());
     if params.is_some_and(|text| text.len() > PARAMS_BYTES_MAX) {
         let reason = "a delay's params are limited to 1,024 bytes; store the rest under a key";
@@ -146,23 +145,27 @@ fn read_delay(service: &Service, params: NewDelay) -> Outcome<Delay> {
     })
 }
 
-/// Refuses a call that cannot work now, while a client is there to see the error.
-fn check_delayed_method(service: &Service, method: &str) -> Result<(), Failure> {
-    let Some(callee) = service.scripts().resolve(method) else {
+/// Refuses a call that cannot work now, while a client is there to see the error. Returns the
+/// name to store, in the spelling that every release knows.
+fn check_delayed_method(service: &Service, method: String) -> Result<String, Failure> {
+    let Some(callee) = service.scripts().resolve(&method) else {
         let shown: String = method.chars().take(64).collect();
         return Err(Failure::params(format!(
             "the delay's method '{shown}' is not defined or is paused; `roundel script list` \
                  shows the definitions"
         )));
     };
-    // Code that could restart itservice would outlive the token of the client that submitted it.
+    // Code that could restart itself would outlive the token of the client that submitted it.
     if callee.scope() > Scope::Write || callee.is_job() {
         return Err(Failure::params(format!(
             "a delay cannot call '{method}', which takes code or requires an administrator; \
                  define a method with set_method, and call that"
         )));
     }
-    Ok(())
+    Ok(match service.scripts().is_defined(&method) {
+        true => method,
+        false => method.replace('-', "_"),
+    })
 }
 
 impl Callee {

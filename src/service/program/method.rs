@@ -16,7 +16,7 @@ use roundel_wire::jsonrpc::{Code, Json};
 
 use super::catalog::{ZONE, ring_zone};
 use super::define::{self, Check, Draft};
-use super::name::check_name_available;
+use super::name::check_new_name;
 use super::reconcile::{reconcile, route_of};
 use super::run::failure;
 use super::schedule;
@@ -284,7 +284,7 @@ async fn set(
     let program = service.env().program.borrow().clone();
     let is_new = program.get(draft.slot.shelf, &draft.slot.name).is_none();
     if is_new && matches!(draft.kind, Kind::Method | Kind::Alias) {
-        check_name_available(&draft.slot.name, service.table())?;
+        check_new_name(&draft.slot.name, service.table())?;
     }
     let cluster = &service.env().cluster_name;
     reconcile(std::slice::from_mut(&mut draft), &program, cluster, false)?;

@@ -30,6 +30,12 @@ pub fn check_name_available(name: &str, table: &Table) -> Result<(), Failure> {
     }
 }
 
+/// Checks the name of a new method or alias. One that spells a built-in method with hyphens would
+/// run, but its callers would reach the built-in method once it is removed.
+pub(super) fn check_new_name(name: &str, table: &Table) -> Result<(), Failure> {
+    check_name_available(table.find_spelt(name).map_or(name, |it| it.name), table)
+}
+
 /// Returns the methods and aliases that do not run, because built-in methods have their names.
 pub(super) fn taken_names(service: &Service) -> Vec<String> {
     let program = service.env().program.borrow().clone();
