@@ -108,7 +108,8 @@ impl KeyRequest<'_> {
             advice.push("accepted; `roundel nodes` lists a board once it has joined".into());
         } else if let KeyRequest::Revoke(_) = self {
             let text = "if the revoked board is still on your network, switch it off. After a \
-                        theft, replace the secrets that `roundel key exposed` lists";
+                        theft, set a new password, pair each site again, and replace the other \
+                        secrets that `roundel key exposed` lists";
             advice.push(text.into());
         } else if let KeyRequest::Rotate(RotateArgs { now: false, .. }) = self {
             let text = "the old key and its tokens can read and write for a day; after a leak, end \
