@@ -15,7 +15,7 @@ use roundel_base::program::{
 use roundel_base::strong::request::{LeaseBinding, Step, Transaction};
 use roundel_wire::peer::Message;
 
-fn define(world: &mut World, name: &str, when: When) {
+pub fn define(world: &mut World, name: &str, when: When) {
     let author = Author {
         by: Authority::Key,
         key: [0; 8],
@@ -42,7 +42,7 @@ fn define(world: &mut World, name: &str, when: When) {
 
 /// Runs the world and completes each firing at once. Returns the board, the time in seconds and the
 /// cause of each.
-fn serve(world: &mut World, time: Duration) -> Vec<(usize, f64, Cause)> {
+pub fn serve(world: &mut World, time: Duration) -> Vec<(usize, f64, Cause)> {
     let until = world.now + time;
     let mut ran = Vec::new();
     while world.now < until {

@@ -4,13 +4,16 @@
 //! others: after a start, and when one that did not fit the queue is due. The first online replica
 //! of a key writes the tombstone, and the others wait their turn in case it does not.
 //!
+//! One wrong clock must remove nothing. So a board that has heard no other board's clock also waits
+//! until it has run for the value's whole time to live, unless it is the only one in its ring.
+//!
 //! The tombstone's version is directly above the value's (`base/expiry`), so it is the same from
 //! every board, and removes no later write.
 
 use super::background::BackgroundKind;
 use super::*;
 use crate::board::context::{Rejoin, Timer};
-use roundel_base::expiry::{deadline_ms, tombstone_of};
+use roundel_base::expiry::{deadline_ms, tombstone_of, with_deadline};
 use roundel_base::store::ItemFilter;
 use roundel_wire::peer::follow::Commit;
 
@@ -21,10 +24,12 @@ const QUEUED_MAX: usize = 8_192;
 const TURN_MS: u64 = 10_000;
 /// Removals that are due within this time share their commits.
 const BATCH_MS: u64 = 200;
+/// A value is committed within this time of its timestamp.
+const COMMIT_MS: u64 = 1_000;
 /// The clocks may be set at any time, so they are read again after this long.
 const CHECK_MS_MAX: u64 = 10_000;
-/// After a start, the other boards' clocks have this long to outvote a wrong one.
-const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// After a start, the other boards have this long to report their clocks.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The pause after a pass, and what each of its pages adds.
 const PASS_PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_PER_PAGE: Duration = Duration::from_millis(100);
@@ -34,14 +39,22 @@ const PAUSE_PER_PAGE: Duration = Duration::from_millis(100);
 pub(super) struct Deadlines {
     /// The time at which each key is looked at next, in milliseconds since 1970.
     queue: BTreeSet<(u64, Key)>,
-    /// The version and that time of each key in the queue.
-    queued: BTreeMap<Key, (Version, u64)>,
+    queued: BTreeMap<Key, Queued>,
     /// The earliest deadline that the store may have outside the queue.
     unqueued_ms: Option<u64>,
     pass: Option<Pass>,
     next_pass: Time,
     /// The time for which the timer is armed.
     armed: Option<Time>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Queued {
+    version: Version,
+    /// The key's time in the queue.
+    due_ms: u64,
+    /// When this board first saw the version.
+    seen: Time,
 }
 
 #[derive(Debug, Default)]
@@ -53,19 +66,26 @@ struct Pass {
 
 impl Deadlines {
     /// Notes a version that the store has had. Commits may arrive out of order.
-    fn note(&mut self, key: &Key, version: Version) {
-        if self.queued.get(key).is_some_and(|it| it.0 >= version) {
+    fn note(&mut self, seen: Time, key: &Key, version: Version) {
+        if self.queued.get(key).is_some_and(|it| it.version >= version) {
             return;
         }
         self.remove(key);
         if let Some(due_ms) = deadline_ms(&version) {
-            self.insert(key.clone(), version, due_ms);
+            self.insert(
+                key.clone(),
+                Queued {
+                    version,
+                    due_ms,
+                    seen,
+                },
+            );
         }
     }
 
-    fn insert(&mut self, key: Key, version: Version, due_ms: u64) {
-        self.queue.insert((due_ms, key.clone()));
-        self.queued.insert(key, (version, due_ms));
+    fn insert(&mut self, key: Key, queued: Queued) {
+        self.queue.insert((queued.due_ms, key.clone()));
+        self.queued.insert(key, queued);
         if self.queue.len() > QUEUED_MAX
             && let Some((last_ms, key)) = self.queue.pop_last()
         {
@@ -74,10 +94,10 @@ impl Deadlines {
         }
     }
 
-    fn remove(&mut self, key: &Key) -> Option<(Version, u64)> {
-        let (key, (version, due_ms)) = self.queued.remove_entry(key)?;
-        self.queue.remove(&(due_ms, key));
-        Some((version, due_ms))
+    fn remove(&mut self, key: &Key) -> Option<Queued> {
+        let (key, queued) = self.queued.remove_entry(key)?;
+        self.queue.remove(&(queued.due_ms, key));
+        Some(queued)
     }
 
     /// Loads the next page of a pass, if one is running or due.
@@ -134,7 +154,7 @@ impl Bucket {
 
     pub(in crate::board) fn track_deadlines(&mut self, cx: &mut Context, commits: &[Commit]) {
         if cx.files.has_readings {
-            (commits.iter()).for_each(|it| self.deadlines.note(&it.key, it.version));
+            (commits.iter()).for_each(|it| self.deadlines.note(cx.now.time, &it.key, it.version));
             self.deadlines.arm(cx);
         }
     }
@@ -151,7 +171,8 @@ impl Bucket {
         deadlines.next_pass = cx.now.time + PASS_PAUSE + PAUSE_PER_PAGE * pages;
         match loaded {
             Ok(Loaded::Heads { heads, next }) => {
-                (heads.iter()).for_each(|(key, head)| deadlines.note(key, head.version));
+                (heads.iter())
+                    .for_each(|(key, head)| deadlines.note(cx.now.time, key, head.version));
                 deadlines.pass = next.map(|after| Pass {
                     after: Some(after),
                     pages: pages + 1,
@@ -190,7 +211,7 @@ impl Bucket {
     /// Removes a value that is due, if it is this board's turn. A hinted write is left to the
     /// replica that receives it.
     fn remove_value(&mut self, cx: &mut Context, key: Key, now_ms: u64) {
-        let Some((version, due_ms)) = self.deadlines.remove(&key) else {
+        let Some(queued) = self.deadlines.remove(&key) else {
             return;
         };
         let replicas = cx.view().map(|view| view.target(&key.point()));
@@ -198,10 +219,15 @@ impl Bucket {
         let Some(turn) = online.position(|id| id == cx.me) else {
             return;
         };
-        let has_waited = deadline_ms(&version) != Some(due_ms);
-        let later_ms = now_ms + TURN_MS * turn.max(1) as u64;
-        self.deadlines.insert(key.clone(), version, later_ms);
-        if turn == 0 || has_waited {
+        let (version, due_ms) = (queued.version, now_ms + TURN_MS * turn.max(1) as u64);
+        self.deadlines
+            .insert(key.clone(), Queued { due_ms, ..queued });
+        let deadline = deadline_ms(&version).unwrap_or_default();
+        let lived_ms = cx.now.time.since(queued.seen).as_millis() as u64;
+        let is_certain = has_other_clocks(cx)
+            || cx.storage_members().count() == 1
+            || lived_ms + COMMIT_MS >= deadline.saturating_sub(version.stamp.wall_ms());
+        if is_certain && (turn == 0 || queued.due_ms != deadline) {
             // The median of the clocks has passed the deadline of exactly this version.
             let tombstone = Record {
                 version: tombstone_of(version),
@@ -225,7 +251,7 @@ impl Bucket {
     ) {
         if let Ok(Reply::Written { existed, .. }) = result {
             let version = tombstone_of(version);
-            self.deadlines.note(&key, version);
+            self.deadlines.note(cx.now.time, &key, version);
             if existed {
                 let keys = vec![key];
                 cx.notify(Notice::KeysExpired { keys, version });
@@ -235,10 +261,27 @@ impl Bucket {
     }
 }
 
-/// Returns the deadline of a value that is written now, in milliseconds since 1970.
-pub(super) fn deadline_after(cx: &Context, ttl_s: u32) -> Result<u64, CallError> {
-    let now_ms = cx.median_ms().ok_or(Unavailability::NoClock)?;
-    Ok(now_ms + u64::from(ttl_s) * 1_000)
+fn has_other_clocks(cx: &Context) -> bool {
+    !cx.peer_clocks.times_ms(cx.now.time).is_empty()
+}
+
+/// Returns whether the board has just started, and has yet to hear the other boards' clocks.
+pub(super) fn awaits_clocks(cx: &Context) -> bool {
+    cx.now.time < cx.started + SETTLE_TIME
+        && cx.storage_members().count() > 1
+        && !has_other_clocks(cx)
+}
+
+/// Draws the version of a put. Returns `None` if it needs a deadline, and no clock is set.
+pub(super) fn next_version(cx: &mut Context, ttl_s: Option<u32>) -> Option<Version> {
+    let version = cx.next_version();
+    match ttl_s {
+        Some(ttl_s) => Some(with_deadline(
+            version,
+            cx.median_ms()? + u64::from(ttl_s) * 1_000,
+        )),
+        None => Some(version),
+    }
 }
 
 /// Returns a record without its value, if that has expired.

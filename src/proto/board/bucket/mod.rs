@@ -112,8 +112,8 @@ struct Writing {
 
 #[derive(Clone, Debug)]
 enum OperationKind {
-    /// A put of a value, with its deadline in milliseconds since 1970 if it expires.
-    Put(Value, Option<u64>),
+    /// A put of a value, with its time to live in seconds.
+    Put(Value, Option<u32>),
     Get,
     Remove,
     /// A background operation that restamps an item.
@@ -325,13 +325,12 @@ impl Bucket {
         if got > max {
             return Err(CallError::TooLarge { what, got, max });
         }
-        let deadline_ms = ttl_s.map(|it| expiry::deadline_after(cx, it)).transpose()?;
         if consistency == Consistency::Quorum
-            && let Some(reply) = self.buffer(cx, &key, &value, deadline_ms)
+            && let Some(reply) = self.buffer(cx, &key, &value, ttl_s)
         {
             return Ok(Some(reply));
         }
-        let kind = OperationKind::Put(value, deadline_ms);
+        let kind = OperationKind::Put(value, ttl_s);
         self.begin_operation(cx, call, kind, key, consistency)
     }
 
@@ -447,6 +446,9 @@ impl Bucket {
             return;
         }
         match operation.kind {
+            OperationKind::Put(_, Some(_)) if expiry::awaits_clocks(cx) => {
+                self.schedule_retry(cx, id);
+            }
             OperationKind::Put(ref value, _) => {
                 let value = Some(value.clone());
                 self.start_write(cx, id, value, None);

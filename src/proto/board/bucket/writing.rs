@@ -1,7 +1,6 @@
 //! The write phase of an operation: chooses the record and its replicas, and sends it to them.
 
 use super::*;
-use roundel_base::expiry::with_deadline;
 use roundel_base::pair::PairState;
 
 impl Bucket {
@@ -70,7 +69,10 @@ impl Bucket {
                     self.schedule_retry(cx, id);
                     return;
                 }
-                (self.record_to_write(cx, id, value), None)
+                let Some(record) = self.record_to_write(cx, id, value) else {
+                    return self.fail_without_clock(cx, id);
+                };
+                (record, None)
             }
         };
         let absent = cx
@@ -93,26 +95,28 @@ impl Bucket {
         self.advance(cx, id);
     }
 
-    /// Returns the record for a new attempt. Only a put or remove gets a new version.
-    fn record_to_write(&self, cx: &mut Context, id: u64, value: Option<Value>) -> Record {
-        match self.operations.running.get(&id).map(|it| &it.kind) {
-            Some(OperationKind::StrictWrite(record) | OperationKind::WriteAt(record)) => {
-                record.clone()
-            }
-            Some(OperationKind::Mutate(Some(record))) if cx.is_future(record.version.stamp) => {
+    /// Returns the record for a new attempt. Only a put or remove gets a new version, and only one
+    /// with a time to live can lack it.
+    fn record_to_write(&self, cx: &mut Context, id: u64, value: Option<Value>) -> Option<Record> {
+        let ttl_s = match &self.operations.running.get(&id)?.kind {
+            OperationKind::Mutate(Some(record)) if cx.is_future(record.version.stamp) => {
                 let fresh = cx.next_version().stamp;
-                merge::restamped(record.clone(), fresh, &|stamp| cx.is_future(stamp))
+                let is_future = |stamp| cx.is_future(stamp);
+                return Some(merge::restamped(record.clone(), fresh, &is_future));
             }
-            Some(OperationKind::Mutate(Some(record))) => record.clone(),
-            Some(OperationKind::Put(_, Some(deadline_ms))) => Record {
-                version: with_deadline(cx.next_version(), *deadline_ms),
-                value,
-            },
-            _ => Record {
-                version: cx.next_version(),
-                value,
-            },
-        }
+            OperationKind::StrictWrite(record)
+            | OperationKind::WriteAt(record)
+            | OperationKind::Mutate(Some(record)) => return Some(record.clone()),
+            OperationKind::Put(_, ttl_s) => *ttl_s,
+            _ => None,
+        };
+        let version = expiry::next_version(cx, ttl_s)?;
+        Some(Record { version, value })
+    }
+
+    fn fail_without_clock(&mut self, cx: &mut Context, id: u64) {
+        let (reason, outcome) = (Unavailability::NoClock, self.outcome_of(id));
+        self.end(cx, id, Err(CallError::NotServed { reason, outcome }));
     }
 
     pub(super) fn send_writes(

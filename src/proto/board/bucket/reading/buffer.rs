@@ -8,7 +8,6 @@
 use super::*;
 use crate::board::bucket::outcome::primary_of;
 use crate::board::context::Timer;
-use roundel_base::expiry::with_deadline;
 
 /// With this many segments waiting, further puts are written at once.
 const SEGMENTS_MAX: usize = 1_024;
@@ -84,7 +83,7 @@ impl Bucket {
         cx: &mut Context,
         key: &Key,
         value: &Value,
-        deadline_ms: Option<u64>,
+        ttl_s: Option<u32>,
     ) -> Option<Reply> {
         let readings = &mut self.operations.readings;
         let buffer_s = readings.rules.find(key.as_str())?.buffer_s;
@@ -94,13 +93,13 @@ impl Bucket {
             && value.bytes().len() <= SEGMENT_BYTES_MAX
             && !(buffer.has_failed || buffer.is_stopping || buffer.waiting.len() >= SEGMENTS_MAX)
             && cx.phase == Phase::Joined
-            && !cx.may_repeat_stamps();
+            && !(cx.may_repeat_stamps() || expiry::awaits_clocks(cx));
         let replicas = cx.view().filter(|_| is_allowed)?.target(&key.point());
         let online = replicas.iter().filter(|id| cx.is_online(id)).count();
         let has_quorum = online >= crate::replication::needed(replicas.len(), Consistency::Quorum);
-        let version = (has_quorum || cx.lone().is_some()).then(|| cx.next_version());
+        let version =
+            (has_quorum || cx.lone().is_some()).then(|| expiry::next_version(cx, ttl_s))?;
         let version = version.filter(|it| !cx.is_future(it.stamp))?;
-        let version = deadline_ms.map_or(version, |it| with_deadline(version, it));
         let Place(number, _) = readings.append(cx, key, version.stamp, value);
         let value = Some(value.detached());
         let record = Record { version, value };
