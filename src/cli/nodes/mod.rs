@@ -109,7 +109,8 @@ async fn forget(
             "keep its disk until `roundel status` shows no problems and you have checked \
                  your newest files. What it stored alone is only there. If you have an off-site \
                  copy, that keeps it for a while: run `roundel site restore SITE SHARE --to \
-                 NEW_BUCKET`, and again with --old",
+                 NEW_BUCKET --as-of TIME`, with a time before the removal. For a single share \
+                 without history, use --old in place of --as-of",
         );
     }
     Ok(())
