@@ -30,4 +30,4 @@ pub use inventory::{DOCUMENT_BYTES_MAX, Entry, PAGES_MAX, PageRef, Root, layers}
 pub use key::{CopyKey, KEY_FILE_BYTES_MAX, KeyFile, PlainFiles};
 pub use listing::{Holder, Listing, Step, Version};
 pub use name::{FOLDER, Name};
-pub use part::{KeyFiles, is_named_after, share_of};
+pub use part::{KeyFiles, is_named_after, is_only_part, is_readings, label_of, readings, share_of};

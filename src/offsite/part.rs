@@ -8,6 +8,34 @@ const SETTINGS_MAX: usize = 6;
 /// The keeper shortens the name of a bucket to at least this length.
 const SHORTENED_CHARS_MIN: usize = 50;
 
+/// The prefix under which the history of keys is a part. A keeper need not know what it stands for.
+const READINGS_PREFIX: &str = "\u{1}history";
+/// Its name in a root. That is no share of keys, so no reader takes its files for keys.
+const READINGS_LABEL: &str = "history:";
+
+/// Returns the part that has the history of keys.
+pub fn readings() -> Share {
+    Share::Keys(READINGS_PREFIX.to_owned())
+}
+
+/// Returns whether a share is [`readings`].
+pub fn is_readings(share: &Share) -> bool {
+    matches!(share, Share::Keys(prefix) if prefix == READINGS_PREFIX)
+}
+
+/// Returns whether a share exists only as a part of a whole ring.
+pub fn is_only_part(share: &Share) -> bool {
+    share.is_reserved() || is_readings(share)
+}
+
+/// Returns [`Root::share`].
+pub fn label_of(share: &Share) -> String {
+    match is_readings(share) {
+        true => READINGS_LABEL.to_owned(),
+        false => share.to_string(),
+    }
+}
+
 /// The key files of a copy, those that are most likely to open first.
 #[derive(Debug, Default)]
 pub struct KeyFiles(pub Vec<KeyFile>);
@@ -36,7 +64,7 @@ impl KeyFiles {
 }
 
 impl Root {
-    /// Returns the name of its bucket at the source, or `keys`, `strong-keys` or `settings`.
+    /// Returns the name of its bucket at the source, or a word such as `keys` or `settings`.
     pub fn title(&self) -> &str {
         title_of(&self.share)
     }
@@ -44,6 +72,7 @@ impl Root {
 
 fn title_of(share: &str) -> &str {
     match Share::parse(share) {
+        _ if share == READINGS_LABEL => "keys-history",
         Ok(Share::Keys(_)) => "keys",
         Ok(Share::StrongKeys) => "strong-keys",
         Ok(Share::Settings) => "settings",

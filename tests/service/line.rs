@@ -1,6 +1,7 @@
 //! The connections between sites. Starts the same tasks as `front/site/net`, with channels in place
 //! of TCP and TLS. The port of an address names a ring, whose router picks a running board.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,11 @@ use crate::world::{self, Board, SECOND};
 /// The port of ring 0.
 const FIRST_PORT: u16 = 50_000;
 const LATENCY: Duration = Duration::from_millis(20);
+
+thread_local! {
+    /// The protocol of new links.
+    pub static PROTOCOL: Cell<Protocol> = const { Cell::new(Protocol::Current) };
+}
 
 /// A frame, and the time of its arrival.
 type Segment = (Time, Bytes);
@@ -98,7 +104,7 @@ async fn dial(board: Board, service: Service, pairing: Id) {
 async fn run(service: &Service, peer: Board, pairing: Id, connection: Connection) {
     let from = (peer.id(), [192, 0, 2, 1].into());
     let sites = Sites::of(service);
-    let Ok(link) = sites.open_site_link(pairing, from, Protocol::Current).await else {
+    let Ok(link) = sites.open_site_link(pairing, from, PROTOCOL.get()).await else {
         return;
     };
     let (writer, mut reader) = connection;

@@ -210,3 +210,12 @@ fn multipart_object_arrives_although_every_link_is_cut() {
     assert!(is_whole && cuts >= 4, "{cuts} cuts");
     world.check_equal();
 }
+
+#[test]
+fn one_pass_takes_all_keys_however_many_have_changed() {
+    let mut world = World::new(0, "keys:");
+    for _ in 0..2 {
+        (0..4_200).for_each(|number| world.source.put(&format!("s/{number}"), &[4]));
+        assert_eq!(world.pass(), Outcome::Whole);
+    }
+}

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use roundel_base::pair::{MandateCause, PairState};
 use roundel_base::site::Share;
-use roundel_offsite::Cipher;
+use roundel_offsite::{Cipher, is_readings};
 use roundel_proto::object::Ring;
 
 use super::Sites;
@@ -69,7 +69,8 @@ impl Sites<'_> {
         let (sites, share, objects) = (self.definitions(), origin.share(), self.service.objects());
         let is_encrypted = matches!(origin, Origin::Encrypted(_));
         // Other prefixes would let the keeper search the names of keys.
-        let is_part = !matches!(share, Share::Keys(prefix) if !prefix.is_empty());
+        let is_part =
+            !matches!(share, Share::Keys(prefix) if !prefix.is_empty()) || is_readings(share);
         let is_shared = sites.is_shared(site, share) && (is_part || sites.is_readable(site, share));
         let has_failed = |copy| {
             self.tables()
@@ -81,7 +82,8 @@ impl Sites<'_> {
         if site.sharing.is_none() && (is_encrypted || !is_shared) || (!is_shared && !keeps_ring) {
             return Err(Refusal::NotShared);
         } else if is_shared && !is_encrypted && !sites.is_readable(site, share) {
-            return Err(match keeps_ring {
+            // The first request for the settings may overtake the hello that lists their copy.
+            return Err(match keeps_ring || *share == Share::Settings {
                 true => unavailable("it sends this only encrypted, so the keeper must be updated"),
                 false => Refusal::NotShared,
             });

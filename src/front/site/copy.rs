@@ -5,6 +5,7 @@ use roundel_base::object::history::Settings;
 use roundel_base::program::Kind;
 use roundel_base::rng::RngExt;
 use roundel_base::site::{COPIES_MAX, CopyProblem, CopyStatus, Share, SiteName};
+use roundel_offsite::{is_only_part, is_readings};
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
 use roundel_service::method::Outcome;
@@ -16,6 +17,7 @@ use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
 use super::method::{EVERYTHING, share};
 use crate::machine::collection::{Collection, bounds};
 use crate::machine::copy::{CopyState, set_normal};
+use crate::machine::reading;
 use crate::params::{RestoreCopy, SetCopy};
 use crate::result::CopyChange;
 use crate::wire::{Hello, Origin, When};
@@ -259,6 +261,9 @@ impl Sites<'_> {
 
     pub(super) async fn is_empty(&self, share: &Share, prefix: &str) -> Result<bool, Failure> {
         let (objects, [after, until]) = (&self.service.objects(), bounds(prefix));
+        if is_readings(share) {
+            return Ok(!reading::exists(objects.ring()).await?);
+        }
         let (heads, _) = Collection::new(objects, share)
             .heads(after.as_deref(), until.as_deref())
             .await?;
@@ -494,7 +499,7 @@ fn describe(copy: &SiteCopy) -> CopyChange {
 fn not_offered(problem: &str, offered: &[Share]) -> Failure {
     let names: Vec<String> = offered
         .iter()
-        .filter(|share| !share.is_reserved())
+        .filter(|share| !is_only_part(share))
         .map(|share| format!("{:?}", share.to_string()))
         .collect();
     let next = match names.is_empty() {

@@ -330,7 +330,11 @@ fn check_settings(site: &Site) -> Result<(), Failure> {
 }
 
 pub(super) fn share(text: &str, parameter: &str) -> Outcome<Share> {
-    let allowed = |it: Share| (!it.is_reserved()).then_some(it).ok_or(NameError::Share);
+    let allowed = |it: Share| {
+        (!roundel_offsite::is_only_part(&it))
+            .then_some(it)
+            .ok_or(NameError::Share)
+    };
     let share = Share::parse(text).and_then(allowed);
     share.map_err(|error| Failure::params(format!("parameter '{parameter}': {error}")))
 }

@@ -9,7 +9,7 @@ use roundel_base::site::{
 };
 use roundel_base::text::counted;
 use roundel_base::time::Now;
-use roundel_offsite::KeyFile;
+use roundel_offsite::{KeyFile, is_only_part};
 use roundel_service::health::Report;
 use roundel_service::method::result::texts;
 
@@ -126,7 +126,7 @@ impl SiteView<'_> {
             Route::Dialled { .. } => (false, None),
         };
         let copies = self.sites.copies_of(&site.name);
-        let copies = copies.filter(|copy| !copy.origin.share().is_reserved());
+        let copies = copies.filter(|copy| !is_only_part(copy.origin.share()));
         let copies = copies.map(|copy| self.copy_row(copy));
         let describe = if self.is_kept_whole() {
             remote_ring_problem
@@ -135,7 +135,7 @@ impl SiteView<'_> {
         };
         let remote = self
             .remote_copies()
-            .filter(|(share, _)| !share.is_reserved());
+            .filter(|(share, _)| !is_only_part(share));
         let remote = remote.map(|(share, status)| {
             let problem = status
                 .problem
@@ -157,7 +157,7 @@ impl SiteView<'_> {
             invited: is_invited,
             local: pairing.is_local && pairing.is_linked(),
             map_port: site.map_port,
-            offered: texts(offered.filter(|share| !share.is_reserved())),
+            offered: texts(offered.filter(|share| !is_only_part(share))),
             problem: self.link_problem(),
             rate_kib: site.rate_kib,
             reach: texts(site.addresses()),

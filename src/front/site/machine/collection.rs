@@ -8,11 +8,12 @@ use roundel_base::id::Id;
 use roundel_base::object::{BucketName, KEY_BYTES_MAX, Object, ObjectName, metadata_bytes};
 use roundel_base::site::{LEFT_OUT_FIELD, Share};
 use roundel_base::version::Stamp;
-use roundel_offsite::Name;
+use roundel_offsite::{Name, is_readings};
 use roundel_proto::object::history::Selector;
 use roundel_proto::object::{Entry, ListRequest, ObjectError, Objects, Ring, after_all, before};
 
 use super::complete::stamp_of;
+use super::reading;
 use super::value::{self, Files};
 use crate::wire::{
     Chunk, Comparison, Description, HEADS_BYTES_MAX, HEADS_MAX, Head, Refusal, Request, reason,
@@ -122,6 +123,8 @@ impl<'a, R: Ring> Collection<'a, R> {
         let ring = self.objects.ring();
         match self.share {
             share if self.left_out.contains(share) => Ok(Files::default()),
+            // Only an inventory lists these files, so they never travel without encryption.
+            share if is_readings(share) => Ok(Files::default()),
             Share::Bucket(bucket) => {
                 let (request, file) = (page_after(after), |key: &str, it| (key.to_owned(), it));
                 let page = self
@@ -130,7 +133,7 @@ impl<'a, R: Ring> Collection<'a, R> {
                     .await?;
                 Ok((page.entries, page.next))
             }
-            Share::Keys(prefix) => value::list_keys(ring, prefix, after).await,
+            Share::Keys(prefix) => value::list_keys(ring, prefix, after, now_ms.is_some()).await,
             Share::StrongKeys => value::list_strong(ring, after, now_ms).await,
             Share::Settings => {
                 let is_listed = after.is_none_or(|after| *after < *SETTINGS_FILE);
@@ -139,6 +142,11 @@ impl<'a, R: Ring> Collection<'a, R> {
                 Ok((Vec::from_iter(files), None))
             }
         }
+    }
+
+    /// Returns whether a file is a key that expires.
+    pub(super) fn is_expiring(&self, file: &Object) -> bool {
+        self.share.bucket().is_none() && file.header(value::EXPIRY).is_some()
     }
 
     pub(super) fn is_left_out(&self, file: &Object) -> bool {
@@ -156,6 +164,9 @@ impl<'a, R: Ring> Collection<'a, R> {
     ) -> Result<Object, ObjectError> {
         let file = match (self.share, value::key_of(self.share, name)) {
             (share, _) if self.left_out.contains(share) => None,
+            (share, _) if is_readings(share) => {
+                Some(reading::read(self.objects.ring(), name).await?)
+            }
             (Share::Bucket(bucket), _) => Some(self.object(bucket, name, selector).await?),
             (Share::Settings, _) => self.settings.clone().filter(|_| name == SETTINGS_FILE),
             (_, Some(key)) => Some(value::read(self.objects.ring(), key).await?),
@@ -203,7 +214,11 @@ impl<'a, R: Ring> Collection<'a, R> {
             }
             Request::Read { key, .. } => {
                 let file = self.file(key, time.map(Selector::AsOf)).await;
-                self.chunk(key, &file.map_err(refusal)?, request).await
+                match file.map_err(refusal)? {
+                    // It has got its deadline since it was listed.
+                    file if self.is_expiring(&file) => Err(Refusal::Removed),
+                    file => self.chunk(key, &file, request).await,
+                }
             }
         }
     }

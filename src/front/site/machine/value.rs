@@ -1,7 +1,7 @@
 //! A key as a file.
 //!
 //! The file's name is the whole key, and its content is the value as a get returns it. The content
-//! type tells JSON from bytes. A merged value also has its type, and one with a lease its expiry.
+//! type tells JSON from bytes. A merged value also has its type, and one that expires its deadline.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use md5::{Digest, Md5};
 use roundel_base::call::{
     Call, CallError, Consistency, PageRequest, Reply, StrongCall, StrongReply,
 };
-use roundel_base::item::{Key, Value};
+use roundel_base::expiry;
+use roundel_base::item::{Item, Key, Value};
 use roundel_base::merge::{self, Kind, Mutation};
 use roundel_base::object::{Content, Object};
 use roundel_base::site::Share;
@@ -35,35 +36,45 @@ const JSON: &str = "application/json";
 const BINARY: &str = "application/octet-stream";
 /// The header field with the type of a merged value.
 const MERGED_TYPE: &str = "x-amz-meta-type";
-/// The header field with the end of a key's lease, in milliseconds since 1970.
+/// The header field with a key's deadline or the end of its lease, in milliseconds since 1970.
 pub(super) const EXPIRY: &str = "x-amz-meta-expires-ms";
 
-/// Lists the next ordinary keys with a prefix.
+/// Lists the next ordinary keys with a prefix, with or without those that expire.
 pub(super) async fn list_keys(
     ring: &impl Ring,
     prefix: &str,
     after: Option<String>,
+    has_expiring: bool,
 ) -> Result<Files, ObjectError> {
     let request = PageRequest {
         prefix: prefix.to_owned(),
         after: after.and_then(|after| Key::new(&after).ok()),
         limit: HEADS_MAX,
     };
-    let (items, next) = match ring.call(Call::ScanItems(request)).await? {
-        Reply::Page { degraded: true, .. } => {
-            let reason = "too few boards answered to list every key; reconnect the offline \
-                          boards, or remove them with `roundel nodes --forget`";
-            return Err(CallError::unavailable(reason).into());
-        }
-        Reply::Page { items, next, .. } => (items, next),
-        _ => return Err(unexpected_reply()),
-    };
+    let (items, next) = scan(ring, request).await?;
     let ordinary = items.into_iter().filter(|item| !is_strong(&item.key));
     let files = ordinary.filter_map(|item| {
         let file = versioned(item.record.value.as_ref()?, item.record.version);
-        Some((item.key.as_str().to_owned(), file))
+        (has_expiring || file.header(EXPIRY).is_none())
+            .then(|| (item.key.as_str().to_owned(), file))
     });
     Ok((files.collect(), next.map(|key| key.as_str().to_owned())))
+}
+
+/// Returns a page and the key after which the next begins, or fails if it may lack an item.
+pub(super) async fn scan(
+    ring: &impl Ring,
+    request: PageRequest,
+) -> Result<(Vec<Item>, Option<Key>), ObjectError> {
+    match ring.call(Call::ScanItems(request)).await? {
+        Reply::Page { degraded: true, .. } => {
+            let reason = "too few boards answered to list every key; reconnect the offline \
+                          boards, or remove them with `roundel nodes --forget`";
+            Err(CallError::unavailable(reason).into())
+        }
+        Reply::Page { items, next, .. } => Ok((items, next)),
+        _ => Err(unexpected_reply()),
+    }
 }
 
 /// Lists the next strong keys. A lock ends with its holder, so it is left out. So are other keys
@@ -154,7 +165,10 @@ pub(super) async fn read(ring: &impl Ring, key: Key) -> Result<Object, ObjectErr
 }
 
 fn versioned(value: &Value, version: Version) -> Object {
-    file_of(value, merge::kind_of(&version), version.stamp.wall_ms())
+    let mut file = file_of(value, merge::kind_of(&version), version.stamp.wall_ms());
+    let deadline = expiry::deadline_ms(&version).map(|it| (EXPIRY.to_owned(), it.to_string()));
+    file.metadata.extend(deadline);
+    file
 }
 
 /// Returns the file with a value.
@@ -217,14 +231,14 @@ impl Copied {
     /// Returns the call that writes the value, or `None` if it does not fit its type.
     pub(super) fn restoring_call(&self, key: Key, now: Stamp) -> Option<Call> {
         let (value, consistency) = (self.value.clone(), Consistency::Quorum);
-        Some(match (self.kind, self.expiry_ms) {
+        let left_s = (self.expiry_ms).map(|it| it.saturating_sub(now.wall_ms()).div_ceil(1_000));
+        Some(match (self.kind, left_s) {
             (Some(kind), _) => Call::Mutate {
                 key,
                 mutation: Mutation::restoring(kind, value.bytes(), now).ok()?,
                 consistency,
             },
-            (None, Some(end_ms)) if is_strong(&key) => {
-                let left_s = end_ms.saturating_sub(now.wall_ms()).div_ceil(1_000);
+            (None, Some(left_s)) if is_strong(&key) => {
                 let ttl_s = left_s.clamp(*TTL_S.start(), *TTL_S.end()) as u32;
                 Call::Strong(StrongCall::Write {
                     conditions: vec![Condition::Version(key.clone(), None)],
@@ -235,7 +249,7 @@ impl Copied {
                 key,
                 value,
                 consistency,
-                ttl_s: None,
+                ttl_s: left_s.map(|it| it.clamp(1, *expiry::TTL_S.end()) as u32),
             },
         })
     }

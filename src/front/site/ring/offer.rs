@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 use roundel_base::call::{Call, PageRequest, Reply};
 use roundel_base::item::Value;
 use roundel_base::object::{BucketName, Object};
+use roundel_base::reading::Rule;
 use roundel_base::site::{CopyProblem, Share};
 use roundel_base::strong::PREFIX as STRONG_PREFIX;
+use roundel_offsite::readings;
 use roundel_proto::object::ObjectError;
 use roundel_service::Failure;
 use roundel_service::front::portable::{Portable, PortableSettings};
@@ -37,6 +39,9 @@ pub(super) struct SettingsFile {
     /// The parts that had files or keys.
     #[serde(default)]
     pub(super) parts: Vec<Share>,
+    /// The prefixes of keys that have a history.
+    #[serde(default)]
+    pub(super) key_histories: Vec<Rule>,
     pub(super) ring: PortableSettings,
 }
 
@@ -123,6 +128,9 @@ impl Sites<'_> {
                 // Keys have no date of creation, so they are not overdue before their first pass.
                 shares.push((share, u64::MAX));
             }
+        }
+        if !self.is_empty(&readings(), "").await.unwrap_or(true) {
+            shares.push((readings(), u64::MAX));
         }
         let mut buckets = objects.buckets().await?;
         // Beyond the limit, a new bucket must not displace one that has a copy.
@@ -234,9 +242,11 @@ impl Sites<'_> {
         let is_shared = |bucket: &BucketName| sites.is_shared(site, &Share::Bucket(bucket.clone()));
         let has_scripts = sites.is_shared(site, &all_keys());
         let ring = Portable(self.service).export(&is_shared, has_scripts).await;
+        let rules = roundel_service::reading::rules(self.service).0;
         let file = SettingsFile {
             left_out: (site.sharing.iter().flat_map(|it| it.left_out.clone())).collect(),
             parts,
+            key_histories: if has_scripts { rules } else { Vec::new() },
             ring: ring.map_err(unavailable)?,
         };
         let text = serde_json::to_vec(&file).expect("its maps have text keys");

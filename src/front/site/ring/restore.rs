@@ -4,16 +4,20 @@
 //! keys are only added.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::object::BucketName;
+use roundel_base::reading::Rule;
 use roundel_base::rng::RngExt;
 use roundel_base::site::{CopyProblem, CopyStatus, Share};
+use roundel_offsite::readings;
 use roundel_service::Failure;
 use roundel_service::context::CallContext;
 use roundel_service::front::portable::Portable;
-use roundel_service::method::Outcome;
-use roundel_wire::jsonrpc::Code;
+use roundel_service::method::{Outcome, parse_message};
+use roundel_service::quota::{Class, Source};
+use roundel_wire::jsonrpc::{Code, Message};
 
 use super::offer::{SettingsFile, all_keys};
 use super::{bucket_names, left_out};
@@ -203,6 +207,12 @@ impl Sites<'_> {
                 _ => None,
             });
         let names: BTreeMap<BucketName, BucketName> = names.collect();
+        // Without its rule, a history would never age.
+        let has_readings = restore.parts.iter().any(|it| it.share == readings());
+        let wants_rules = has_readings || restore.is_earlier || restore.only_keys;
+        if let Some(file) = file.as_ref().filter(|_| wants_rules) {
+            self.restore_rules(&file.key_histories, context).await?;
+        }
         restore.absent = absent_parts(&restore, file.as_ref());
         restore.note = match &file {
             Some(file) if restore.only_keys => {
@@ -244,6 +254,33 @@ impl Sites<'_> {
         changes.push(self.ring_change(name, Stored::RingRestore(restore), context)?);
         self.service.define(changes, context).await
     }
+
+    /// Starts the history of each prefix that has no rule in this ring.
+    async fn restore_rules(&self, rules: &[Rule], context: &CallContext) -> Result<(), Failure> {
+        let own = roundel_service::reading::rules(self.service).0;
+        let source = Source {
+            address: Ipv4Addr::LOCALHOST.into(),
+            class: Class::Exempt,
+        };
+        for rule in rules
+            .iter()
+            .filter(|it| own.iter().all(|own| own.prefix != it.prefix))
+        {
+            let text = serde_json::json!({
+                "jsonrpc": "2.0", "id": 1, "method": "set_key_history", "params": rule,
+            });
+            let text = text.to_string();
+            if let Ok(Message::Single(Ok(request))) = parse_message(text.as_bytes()) {
+                let run = (self.service.rpc()).run_charged((source, 0), &request, context);
+                match Box::pin(run).await {
+                    Err(it) if it.code == Code::Unavailable.number() => return Err(it),
+                    Err(it) => tracing::warn!(reason = %it.reason(), "a history is not restored"),
+                    Ok(_) => {}
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Returns whether a complete pass has found that a part has nothing.
@@ -265,7 +302,11 @@ fn key_parts(keeper: &Hello, is_earlier_state: bool) -> Vec<RestorePart> {
         _ if is_earlier_state => Some(RestorePart::new(share.clone())),
         status => (!is_known_empty(status)).then(|| latest_part(share, status)),
     };
-    Vec::from_iter([all_keys(), Share::StrongKeys].iter().filter_map(part))
+    Vec::from_iter(
+        [all_keys(), Share::StrongKeys, readings()]
+            .iter()
+            .filter_map(part),
+    )
 }
 
 /// Returns the parts that the source had, and that the restore of an earlier ring has not seen.

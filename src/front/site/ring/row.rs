@@ -4,6 +4,7 @@ use crate::result::CopyRow;
 use roundel_base::health::sentences;
 use roundel_base::site::Share;
 use roundel_base::text::counted;
+use roundel_offsite::is_readings;
 use roundel_service::method::result::texts;
 
 use super::key::report_folder;
@@ -46,7 +47,7 @@ impl SiteView<'_> {
             held: parts.iter().any(|it| it.is_held()),
             lacking: sum(|it| it.status.lacking),
             lacking_bytes: sum(|it| it.status.lacking_bytes),
-            objects: sum(|it| it.status.objects),
+            objects: sum(|it| it.status.objects * u64::from(!is_readings(&it.share))),
             readable: parts.iter().any(is_readable),
             running: parts.iter().any(|it| it.status.running),
             share: share.into(),

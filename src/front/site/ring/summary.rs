@@ -1,6 +1,7 @@
 //! Adds up the parts of a whole ring, so that each direction has one row and few problems.
 
 use roundel_base::site::{CopyProblem, CopyStatus, Share};
+use roundel_offsite::is_readings;
 use roundel_service::method::result::texts;
 
 use crate::definition::SiteCopy;
@@ -24,6 +25,7 @@ pub(super) fn title(share: &Share) -> String {
     match share {
         Share::Settings => "settings".to_owned(),
         Share::StrongKeys => "strong keys".to_owned(),
+        share if is_readings(share) => "history of keys".to_owned(),
         Share::Keys(prefix) if prefix.is_empty() => "keys".to_owned(),
         share => share.to_string(),
     }
@@ -115,8 +117,10 @@ impl SiteView<'_> {
             .filter(|(share, _)| keeper.is_none_or(|it| it.copy(share).is_none()));
         let all = kept.chain(lacking.map(|(share, _)| (share.clone(), CopyStatus::default())));
         let began_ms = self.site.sharing.as_ref().map(|it| it.time_ms);
-        let parts = all.map(|(share, status)| {
+        let parts = all.map(|(share, mut status)| {
             let first_ms = offered.iter().find(|it| it.0 == share).map(|it| it.1);
+            // Sharing it again would change nothing.
+            (status.problem).take_if(|it| *it == CopyProblem::NotShared && first_ms.is_some());
             PartStatus {
                 since_ms: first_ms
                     .filter(|_| status.whole_at.is_none())

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
 use roundel_base::site::{CopyProblem, KEYS_MAX, OBJECTS_MAX, Share};
-use roundel_offsite::{DOCUMENT_BYTES_MAX, Entry, Name, PAGES_MAX, Tag};
+use roundel_offsite::{DOCUMENT_BYTES_MAX, Entry, Name, PAGES_MAX, Tag, is_readings};
 use roundel_proto::object::Ring;
 use roundel_proto::object::detector::name::{Restic, is_temporary};
 
@@ -17,7 +17,7 @@ use crate::machine::collection::{Collection, bounds};
 use crate::machine::encrypted::repository_of;
 use crate::wire::{Comparison, Head, Origin, Request};
 
-/// Objects that one pass fetches, and objects that it removes.
+/// Objects of a bucket that one pass fetches, and objects that it removes.
 pub(super) const BATCH_MAX: usize = 4_096;
 /// Beyond this many lacking files, any removed one may be an earlier version of one.
 const LACKING_TAGS_MAX: usize = 65_536;
@@ -111,6 +111,8 @@ pub(super) struct Difference {
     /// A restore leaves out the objects of an encrypted copy.
     skips_encrypted: bool,
     purpose: Purpose,
+    /// The objects that the pass fetches, and those that it removes.
+    batch_max: usize,
     pub(super) is_public: bool,
     /// See [`Comparison::age_ms`].
     pub(super) age_ms: u64,
@@ -156,7 +158,8 @@ impl Difference {
 
     /// Returns the most objects that the other site may list.
     fn listed_max(&self, share: &Share) -> u64 {
-        let files_max = match share.bucket().is_some() || self.purpose == Purpose::FileRestore {
+        let has_files = share.bucket().is_some() || is_readings(share);
+        let files_max = match has_files || self.purpose == Purpose::FileRestore {
             true => OBJECTS_MAX,
             false => KEYS_MAX,
         };
@@ -206,7 +209,7 @@ impl Difference {
         self.count(Some(&mine), None);
         self.removals
             .insert((role, mine.time_ms, mine.key.clone()), mine);
-        if self.removals.len() > BATCH_MAX {
+        if self.removals.len() > self.batch_max {
             self.removals.pop_first();
         }
     }
@@ -232,7 +235,7 @@ impl Difference {
             }
         }
         self.wanted.insert(order, Wanted::new(head, mine));
-        if self.wanted.len() > BATCH_MAX && self.purpose != Purpose::KeyRestore {
+        if self.wanted.len() > self.batch_max && self.purpose != Purpose::KeyRestore {
             self.wanted.pop_last();
         }
     }
@@ -305,6 +308,11 @@ impl<R: Ring> Pass<'_, R> {
             (None, _) if self.plan.target.bucket().is_some() => Purpose::FileRestore,
             (None, _) => Purpose::KeyRestore,
         };
+        // All keys may change between two passes, and batches would then never catch up.
+        difference.batch_max = origin
+            .share()
+            .bucket()
+            .map_or(KEYS_MAX as usize, |_| BATCH_MAX);
         difference.skips_encrypted = self.plan.restore.is_of_ring;
         if difference.purpose == Purpose::Conversion {
             self.past

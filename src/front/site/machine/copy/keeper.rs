@@ -9,7 +9,7 @@ use roundel_base::object::BLOCK_BYTES;
 use roundel_base::site::{CopyProblem, Share};
 use roundel_offsite::{
     Cipher, CopyKey, DOCUMENT_BYTES_MAX, Domain, Entry, FOLDER, Name, PageRef, PlainFiles, Root,
-    Span, layers,
+    Span, label_of, layers,
 };
 use roundel_proto::object::before;
 
@@ -73,7 +73,7 @@ impl KeptState<'_> {
             };
             let root =
                 (self.document(name).await?).and_then(|it| Root::open(&self.cipher, id, &it).ok());
-            let root = root.filter(|it| it.share == self.origin.share().to_string());
+            let root = root.filter(|it| it.share == label_of(self.origin.share()));
             is_damaged |= root.is_none();
             roots.extend(root);
         }

@@ -62,7 +62,7 @@ use past::Past;
 use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
 use roundel_base::object::history::Warning;
-use roundel_base::site::{CopyProblem, CopyStatus, Share};
+use roundel_base::site::{CopyProblem, CopyStatus, KEYS_MAX, Share};
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Stamp;
 use roundel_offsite::Name;
@@ -331,6 +331,7 @@ impl<R: Ring> Pass<'_, R> {
         }
         let whole_at = self.began_ms.saturating_sub(difference.age_ms);
         let mut used = difference.present.cost.saturating_add(old_cost);
+        let has_tried_all_keys = !self.copies_bucket() && self.status.lacking <= KEYS_MAX;
         let fetched = Box::pin(self.obtain(&mut difference, &mut used)).await;
         match (fetched, held) {
             // The owner's decision comes before any other remedy.
@@ -350,6 +351,8 @@ impl<R: Ring> Pass<'_, R> {
                 Err(problem.into())
             }
             (Err(stop), _) => Err(stop),
+            // The rest has changed since it was listed, and may well do so in every pass.
+            (Ok(true), _) if self.status.lacking > 0 && has_tried_all_keys => Ok(Outcome::Failed),
             (Ok(true), _) if self.status.lacking > 0 => Ok(Outcome::More),
             (_, Some(count)) => {
                 if self.status.lacking == 0 {

@@ -8,6 +8,7 @@ use md5::{Digest, Md5};
 use roundel_base::id::Id;
 use roundel_base::object::{BucketName, KEY_BYTES_MAX, Metadata};
 use roundel_base::site::Share;
+use roundel_offsite::is_readings;
 use roundel_proto::object::detector::hash;
 use roundel_proto::object::{Attributes, Condition, ObjectError, Ring};
 
@@ -116,6 +117,7 @@ impl<R: Ring> Pass<'_, R> {
         let name = match self.plan.origin.share() {
             _ if self.notes.list.is_empty() => return Ok(()),
             Share::Bucket(bucket) => bucket.as_str(),
+            share if is_readings(share) => "history of keys",
             Share::StrongKeys => "strong keys",
             Share::Keys(_) | Share::Settings => "ordinary keys",
         };

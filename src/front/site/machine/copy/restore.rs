@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use roundel_base::site::CopyProblem;
-use roundel_offsite::{Cipher, Entry, Root};
+use roundel_offsite::{Cipher, Entry, Root, is_readings};
 use roundel_proto::object::{ObjectError, Ring};
 
 use super::compare::Wanted;
@@ -202,6 +202,14 @@ impl<R: Ring> Pass<'_, R> {
         let Some((first, last)) = entries.first().zip(entries.last()) else {
             return Ok(found);
         };
+        if is_readings(target.share) {
+            for entry in entries {
+                if target.file(&entry.name, None).await?.md5 == entry.md5 {
+                    found.insert(entry.name.clone(), plain_head(entry));
+                }
+            }
+            return Ok(found);
+        }
         let [mut after, _] = bounds(&first.name);
         loop {
             let (heads, has_more) = target.heads(after.as_deref(), Some(&last.name)).await?;

@@ -1,12 +1,15 @@
-//! Restores one key. A value that the ring has is never replaced: it is joined, or it stays.
+//! Restores one key, or one file of the history of keys. A value that the ring has is never
+//! replaced: it is joined, or it stays.
 
 use bytes::Bytes;
 
 use roundel_base::call::CallError;
+use roundel_offsite::is_readings;
 use roundel_proto::object::{ObjectError, Ring};
 
 use super::Pass;
 use super::miss::Miss;
+use crate::machine::reading;
 use crate::machine::value::{self, Copied};
 use crate::wire::Description;
 
@@ -18,6 +21,13 @@ impl<R: Ring> Pass<'_, R> {
         description: Description,
         bytes: Bytes,
     ) -> Result<u64, Miss> {
+        if is_readings(&self.plan.target) {
+            let is_valid = reading::restore(self.objects.ring(), name, &bytes).await?;
+            is_valid.then_some(()).ok_or(Miss::Invalid)?;
+            self.notes.settle(name);
+            self.has_written = true;
+            return Ok(description.size);
+        }
         let key = value::key_of(&self.plan.target, name).ok_or(Miss::Invalid)?;
         let copied = Copied::new(&description, bytes).ok_or(Miss::Invalid)?;
         let (ring, now) = (

@@ -12,7 +12,7 @@
 mod prepare;
 mod serve;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -57,10 +57,13 @@ pub struct Memory {
     served: Option<Served>,
     pages: VecDeque<(ContentId, Arc<[Entry]>)>,
     /// The new files as they were listed. A busy one has changed again when the keeper reads it.
-    recent: BTreeMap<ContentId, Object>,
+    /// Each has the number of its places in the order, since a sensor repeats its values.
+    recent: BTreeMap<ContentId, (Object, usize)>,
     /// The order and the sizes of those, and the sum of the sizes.
     recent_order: (VecDeque<(ContentId, usize)>, usize),
     has_news: bool,
+    /// The files with readings that have turned out to differ from the inventory.
+    changed: BTreeSet<ContentId>,
 }
 
 /// A finished inventory.
@@ -81,9 +84,9 @@ impl Stored for StoredRoot {}
 impl Memory {
     /// Frees all but the unfinished work.
     pub fn shrink(&mut self) {
-        let works = std::mem::take(&mut self.works);
         *self = Memory {
-            works,
+            works: std::mem::take(&mut self.works),
+            changed: std::mem::take(&mut self.changed),
             ..Memory::default()
         };
     }
@@ -102,14 +105,18 @@ impl Memory {
         self.has_news = true;
         let (order, total) = &mut self.recent_order;
         let bytes = file.to_value().bytes().len() + size_of::<Object>();
-        self.recent.insert(id, file.clone());
+        self.recent.entry(id).or_insert_with(|| (file.clone(), 0)).1 += 1;
         order.push_back((id, bytes));
         *total += bytes;
         while *total > RECENT_BYTES_MAX
             && let Some((oldest, bytes)) = order.pop_front()
         {
             *total -= bytes;
-            self.recent.remove(&oldest);
+            if let Some((_, places @ 2..)) = self.recent.get_mut(&oldest) {
+                *places -= 1;
+            } else {
+                self.recent.remove(&oldest);
+            }
         }
     }
 }

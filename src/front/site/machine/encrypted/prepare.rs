@@ -14,13 +14,18 @@ use roundel_base::call::Consistency;
 use roundel_base::id::Id;
 use roundel_base::item::Value;
 use roundel_base::object::{BLOCK_BYTES, Content, INLINE_BYTES_MAX, Object, Stored};
+use roundel_base::site::Share;
 use roundel_base::time::Time;
-use roundel_offsite::{ContentId, Domain, Entry, FOLDER, Hasher, PAGES_MAX, PageRef, Root};
+use roundel_offsite::{
+    ContentId, Domain, Entry, FOLDER, Hasher, PAGES_MAX, PageRef, Root, is_readings, label_of,
+};
 use roundel_proto::object::detector::name::{Restic, is_temporary};
+use roundel_proto::object::detector::{HOUR_MS, hash};
 use roundel_proto::object::{ListRequest, ObjectError, Ring, before};
 
 use super::{Encrypted, Memory, Records, Served, StoredRoot};
-use crate::machine::collection::describe;
+use crate::machine::collection::{Collection, describe};
+use crate::machine::reading::Walk;
 use crate::machine::value::EXPIRY;
 use crate::wire::{Refusal, reason};
 
@@ -29,9 +34,14 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(5);
 /// The entries of a page: on average, and at most.
 const PAGE_ENTRIES: u16 = 512;
 const PAGE_ENTRIES_MAX: usize = 2_048;
+/// The average for readings. Each key gains a file in every hour, which changes its page.
+const READINGS_PAGE_ENTRIES: u16 = 64;
+/// A closed file of readings is read again once in this many hours, because a board that was cut
+/// off may bring a segment late.
+const REREAD_HOURS: u64 = 7 * 24;
 /// A page ends once it has this many bytes. The largest entry fits into the rest of a block.
 const PAGE_BYTES: usize = 192 * 1_024;
-/// An expiry that differs by less than this is the same one, measured again.
+/// The end of a lease that differs by less than this is the same one, measured again.
 const EXPIRY_ERROR_MS: u64 = 10_000;
 /// Blocks that are read ahead.
 const READ_WINDOW: usize = 8;
@@ -52,6 +62,14 @@ struct Draft {
     /// See [`Root::left_out`].
     left_out: u64,
     is_repacking: bool,
+}
+
+impl Draft {
+    fn push(&mut self, entry: Entry) {
+        self.all = [self.all[0] + 1, self.all[1] + entry.size];
+        self.open.1 += postcard::serialized_size(&entry).expect("its lengths are known");
+        self.open.0.push(entry);
+    }
 }
 
 impl Stored for Draft {}
@@ -171,6 +189,12 @@ impl<R: Ring> Encrypted<'_, R> {
         memory: &mut Memory,
         end: Time,
     ) -> Result<bool, ObjectError> {
+        let Collection {
+            share, left_out, ..
+        } = self.collection;
+        if is_readings(share) && !left_out.contains(share) {
+            return Box::pin(self.advance_readings(work, memory, end)).await;
+        }
         loop {
             let (after, now_ms) = (work.draft.after.clone(), (self.clock)().wall.0);
             let (files, next) = self.collection.files(after, Some(now_ms)).await?;
@@ -181,14 +205,7 @@ impl<R: Ring> Encrypted<'_, R> {
                     return Ok(false);
                 }
                 work.draft.after = Some(name);
-                let (entries, bytes) = &work.draft.open;
-                let tag = entries.last().map(|it| self.cipher.tag(&it.name).0);
-                if tag.is_some_and(|[a, b, ..]| u16::from_be_bytes([a, b]) % PAGE_ENTRIES == 0)
-                    || entries.len() >= PAGE_ENTRIES_MAX
-                    || *bytes >= PAGE_BYTES
-                {
-                    self.close_page(work).await?;
-                }
+                self.close_page_if_due(work, PAGE_ENTRIES).await?;
                 if (self.clock)().time >= end {
                     return Ok(false);
                 }
@@ -200,6 +217,46 @@ impl<R: Ring> Encrypted<'_, R> {
         }
     }
 
+    /// Like [`Encrypted::advance`], for the history of keys. Of a closed file it reads only the
+    /// newest segment: a purge removes that first, and ageing last.
+    async fn advance_readings(
+        &self,
+        work: &mut Work,
+        memory: &mut Memory,
+        end: Time,
+    ) -> Result<bool, ObjectError> {
+        let (ring, began_ms) = (self.collection.objects.ring(), work.draft.began_ms);
+        loop {
+            let mut walk = Walk::after(ring, work.draft.after.as_deref());
+            let Some(first) = walk.peek().await? else {
+                memory.changed.clear();
+                return self.close_page(work).await.map(|()| true);
+            };
+            let (stem, period) = (first.stem(), first.period(began_ms));
+            let is_due =
+                hash(0, stem.as_bytes()) % REREAD_HOURS == began_ms / HOUR_MS % REREAD_HOURS;
+            let is_current = |it: &Entry| {
+                it.name.starts_with(&stem)
+                    && it.time_ms == period.end_ms
+                    && !(is_due || it.content.is_some_and(|id| memory.changed.contains(&id)))
+            };
+            if let Some(entry) = self.next_known(work, &stem).await?.filter(is_current) {
+                work.draft.push(entry);
+            } else {
+                let (name, mut file) = walk.next_file(period).await?;
+                // Only a file that was read after its period had closed has the end as its time.
+                let is_final = period.is_closed && !self.is_outdated;
+                file.time_ms = period.end_ms - u64::from(!is_final);
+                self.add(work, memory, (&name, &file), end).await?;
+            }
+            work.draft.after = work.draft.open.0.last().map(|it| it.name.clone());
+            self.close_page_if_due(work, READINGS_PAGE_ENTRIES).await?;
+            if (self.clock)().time >= end {
+                return Ok(false);
+            }
+        }
+    }
+
     /// Adds a file, unless it does not travel. Returns false if it is not read to its end yet.
     async fn add(
         &self,
@@ -208,7 +265,8 @@ impl<R: Ring> Encrypted<'_, R> {
         (name, file): (&str, &Object),
         end: Time,
     ) -> Result<bool, ObjectError> {
-        let known = self.known(work, name).await?;
+        let (known, share) = (self.next_known(work, name).await?, self.collection.share);
+        let known = known.filter(|it| it.name == name);
         let (is_plain, blocks) = (self.is_restic(work, name).await?, blocks_of(file));
         let role = Restic::of(name).filter(|_| is_plain);
         // Such a file may refer to others whose names were passed before they were written.
@@ -228,7 +286,6 @@ impl<R: Ring> Encrypted<'_, R> {
                 id => id,
             },
         };
-        let is_expiring = self.collection.share.bucket().is_none() && file.header(EXPIRY).is_some();
         let mut entry = Entry {
             name: name.to_owned(),
             size: file.size(),
@@ -238,12 +295,15 @@ impl<R: Ring> Encrypted<'_, R> {
             checksum: file.checksum.clone(),
             parts: describe(name, file).parts,
             content,
-            is_temporary: is_expiring
-                || (self.collection.share.bucket().is_some() && is_temporary(name)),
+            is_temporary: self.collection.is_expiring(file)
+                || is_readings(share)
+                || (share.bucket().is_some() && is_temporary(name)),
             blocks,
         };
         match known.filter(|it| (it.content, it.md5) == (content, file.md5)) {
-            Some(known) if is_expiring && has_same_expiry(&known, &entry) => entry = known,
+            Some(known) if *share == Share::StrongKeys && has_same_expiry(&known, &entry) => {
+                entry = known
+            }
             Some(_) => {}
             None => {
                 work.draft.new = [work.draft.new[0] + 1, work.draft.new[1] + entry.size];
@@ -251,19 +311,17 @@ impl<R: Ring> Encrypted<'_, R> {
                 content.inspect(|id| memory.remember(*id, file));
             }
         }
-        work.draft.all = [work.draft.all[0] + 1, work.draft.all[1] + entry.size];
-        work.draft.open.1 += postcard::serialized_size(&entry).expect("its lengths are known");
-        work.draft.open.0.push(entry);
+        work.draft.push(entry);
         Ok(true)
     }
 
-    /// Returns the entry that the last inventory has for a name. The names come in order.
-    async fn known(&self, work: &mut Work, name: &str) -> Result<Option<Entry>, ObjectError> {
+    /// Returns the first entry of the last inventory from a name on. The names come in order.
+    async fn next_known(&self, work: &mut Work, name: &str) -> Result<Option<Entry>, ObjectError> {
         let (next, entries) = &mut work.cursor;
         loop {
             while entries.pop_front_if(|it| *it.name < *name).is_some() {}
             if let Some(entry) = entries.front() {
-                return Ok((entry.name == name).then(|| entry.clone()));
+                return Ok(Some(entry.clone()));
             }
             let Some(page) = work.last.pages.get(*next) else {
                 return Ok(None);
@@ -339,10 +397,26 @@ impl<R: Ring> Encrypted<'_, R> {
         Ok(is_repository)
     }
 
+    async fn close_page_if_due(&self, work: &mut Work, average: u16) -> Result<(), ObjectError> {
+        let (entries, bytes) = &work.draft.open;
+        let tag = entries.last().map(|it| self.cipher.tag(&it.name).0);
+        if tag.is_some_and(|[a, b, ..]| u16::from_be_bytes([a, b]) % average == 0)
+            || entries.len() >= PAGE_ENTRIES_MAX
+            || *bytes >= PAGE_BYTES
+        {
+            self.close_page(work).await?;
+        }
+        Ok(())
+    }
+
     async fn close_page(&self, work: &mut Work) -> Result<(), ObjectError> {
-        let Some((page, encrypted)) = PageRef::seal(self.cipher, &work.draft.open.0) else {
+        let Some((mut page, encrypted)) = PageRef::seal(self.cipher, &work.draft.open.0) else {
             return Ok(());
         };
+        if is_readings(self.collection.share) && work.draft.pages.is_empty() {
+            // Its first name changes in every hour, which would rename all its objects.
+            page.tag = self.cipher.tag("");
+        }
         if !work.intact.contains(&page.id) {
             let (records, value) = (self.records(), Value::Binary(encrypted.into()));
             records.objects.write(records.key(page.id), value).await?;
@@ -357,7 +431,7 @@ impl<R: Ring> Encrypted<'_, R> {
     async fn publish(&self, work: &Work) -> Result<Served, ObjectError> {
         let (records, Work { draft, last, .. }) = (self.records(), work);
         let mut root = Root {
-            share: self.collection.share.to_string(),
+            share: label_of(self.collection.share),
             time_ms: last.time_ms,
             is_outdated: self.is_outdated,
             is_public: self.is_public,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use roundel_base::object::Object;
 use roundel_offsite::{
-    ContentId, Domain, Entry, FOLDER, Name, PageRef, Root, Span, Tag, encrypted_size,
+    ContentId, Domain, Entry, FOLDER, Name, PageRef, Root, Span, Tag, encrypted_size, is_readings,
 };
 use roundel_proto::object::{ObjectError, Ring};
 
@@ -210,7 +210,7 @@ impl<R: Ring> Encrypted<'_, R> {
 
     async fn read_file(
         &self,
-        memory: &Memory,
+        memory: &mut Memory,
         entry: &Entry,
         id: ContentId,
         request: &Request,
@@ -240,11 +240,11 @@ impl<R: Ring> Encrypted<'_, R> {
     /// contents.
     async fn content_of(
         &self,
-        memory: &Memory,
+        memory: &mut Memory,
         entry: &Entry,
         id: ContentId,
     ) -> Result<Object, Refusal> {
-        if let Some(file) = memory.recent.get(&id) {
+        if let Some((file, _)) = memory.recent.get(&id) {
             return Ok(file.clone());
         }
         let file = self
@@ -261,6 +261,9 @@ impl<R: Ring> Encrypted<'_, R> {
             }
             blocks => blocks == entry.blocks,
         };
+        if !is_same && is_readings(self.collection.share) {
+            memory.changed.insert(id);
+        }
         is_same.then_some(file).ok_or(Refusal::Changed)
     }
 }
