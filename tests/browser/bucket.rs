@@ -453,6 +453,15 @@ fn backup_can_be_saved_and_restored() {
             .board(0)
             .call("scan_items", json!({"prefix": "strong/v"}));
         assert_eq!(page.unwrap()["items"][0]["ttl_s"], 900);
+
+        choose(
+            "['old', 'new'].map((key, hours) => JSON.stringify(
+               {key, value: 1, expires_ms: Date.now() + hours * 3600000})).join('\\n')",
+        );
+        browser.wait_for_text("#sure", "1 expired item");
+        browser.click("#sure-go");
+        browser.wait("the end", &format!("{status} === '1 item restored.'"));
+        assert!(value(&mut ring, "new").unwrap()["expires_ms"].is_u64());
         browser.capture_page("backup", None);
         browser.assert_console_clean();
     });

@@ -10,7 +10,7 @@ import { bytes, find, many, say } from './word.js';
 const PAGE_ITEMS = 100;
 /** Items that are on their way to the ring at once. */
 const AT_ONCE = 8;
-const MEMBERS = ['key', 'value', 'value_base64', 'type', 'version', 'ttl_s', 'locked'];
+const MEMBERS = ['key', 'value', 'value_base64', 'type', 'version', 'ttl_s', 'expires_ms', 'locked'];
 const done = find('backup-done');
 
 export function start() {
@@ -109,16 +109,19 @@ async function read(file) {
   const unknown = new Set();
   let header = null;
   let trailer = null;
+  let expired = 0;
   for (const [at, line] of text.split(/\r?\n/).entries()) {
     const members = frameOf(line);
     if (members.backup === '1' && !header) header = members;
     else if (members.end) trailer = members;
+    else if (hasExpired(line)) expired += 1;
     else if (line.trim() !== '') items.push(paramsOf(line, at + 1, header ? ',"triggers":false' : '', unknown));
   }
-  if (items.length === 0 && !header) throw new Failure(`${file.name} has no items in it. Choose a file that was saved here.`, 0);
+  if (items.length + expired === 0 && !header) throw new Failure(`${file.name} has no items in it. Choose a file that was saved here.`, 0);
   const program = header?.program ?? '{}';
   const texts = [`${file.name} has ${contents(items, program)}. What is stored under the `
     + 'same keys and names now is replaced by them; everything else stays.'];
+  if (expired > 0) texts.push(`It also has ${many(expired, 'expired item')}, which will not be restored.`);
   if (unknown.size > 0) texts.push(`These members are unknown, and are left out: ${[...unknown].slice(0, 10).join(', ')}.`);
   if (header && trailer?.complete !== 'true') texts.push('This backup is incomplete: items may be missing.');
   ask('Restore this backup?', texts, 'Restore', () => store(items, program));
@@ -133,6 +136,15 @@ function frameOf(line) {
     return 'key' in JSON.parse(line) ? {} : membersOf(line);
   } catch {
     return {};
+  }
+}
+
+/** @param {string} line */
+function hasExpired(line) {
+  try {
+    return (JSON.parse(line).expires_ms ?? Infinity) <= Date.now() + 1000;
+  } catch {
+    return false;
   }
 }
 
@@ -162,7 +174,8 @@ function paramsOf(line, number, more, unknown) {
     const item = membersOf(line);
     for (const member of Object.keys(JSON.parse(line))) if (!MEMBERS.includes(member)) unknown.add(member);
     const name = item.value_base64 === undefined ? 'value' : 'value_base64';
-    const expiry = item.ttl_s === undefined ? '' : `,"ttl_s":${item.ttl_s}`;
+    const ttlS = item.expires_ms === undefined ? item.ttl_s : Math.ceil((JSON.parse(item.expires_ms) - Date.now()) / 1000);
+    const expiry = ttlS === undefined ? '' : `,"ttl_s":${ttlS}`;
     const type = item.type === undefined ? '' : `,"type":${item.type}`;
     if (item.key !== undefined && item[name] !== undefined) return `{"key":${item.key},"${name}":${item[name]}${type}${expiry}${more}}`;
   } catch {
