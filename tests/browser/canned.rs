@@ -118,6 +118,8 @@ impl CannedState {
                 "window_s": 0, "members": 1, "asking": [], "revoked": [], "waiting": []}),
             "get_network_state" => json!({"clusters": []}),
             "scan_items" => json!({"items": [], "next": null, "degraded": false}),
+            "watch_items" => json!({"items": [], "since": 1, "whole": false, "next": null}),
+            "list_key_histories" => json!({"prefixes": []}),
             "get_program" => json!({"methods": [], "unreadable": 0, "older": []}),
             "get_credentials" => json!({"tokens": [], "hooks": []}),
             "get_file_state" => self.files.clone(),

@@ -30,7 +30,10 @@ const SCRIPTS: [(&str, &str); 5] = [
         "listing.js viewer.js transfer.js equal.js upload.js change.js earlier.js exif.js \
          thumbnail.js row.js file.js version.js opened.js",
     ),
-    ("keys.js", "expiry.js merged.js editor.js bucket.js"),
+    (
+        "keys.js",
+        "expiry.js merged.js editor.js follower.js chart.js history-rules.js readings.js bucket.js",
+    ),
     (
         "automations.js",
         "rule.js script-help.js script-editor.js script.js",

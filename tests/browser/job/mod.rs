@@ -5,6 +5,7 @@
 mod automation;
 mod board;
 mod key;
+mod reading;
 mod session;
 mod word;
 

@@ -1,8 +1,9 @@
 // The bucket: items of the whole ring page by page, by a part of their keys, and one by its key.
 
 import { Failure, callText, elementsOf, membersOf } from './wire.js';
-import { bytes, count, cut, find, keyText, make, many, moment, say } from './word.js';
+import { bytes, count, cut, duration, find, keyText, make, many, moment, say } from './word.js';
 import { button, report } from './dom.js';
+import { Follower } from './follower.js';
 import * as editor from './editor.js';
 import * as expiry from './expiry.js';
 import * as merged from './merged.js';
@@ -10,15 +11,19 @@ import * as owner from './owner.js';
 import * as lookup from './lookup.js';
 import * as ring from './ring.js';
 import * as published from './published.js';
+import * as readings from './readings.js';
 import * as router from './router.js';
+import * as rules from './history-rules.js';
 
 /** A small screen is a long way down. */
 const PAGE_ITEMS = window.innerWidth < 700 ? 8 : 20;
 /** Keys are searched so many at a time. */
 const SEARCHED_ITEMS = 500;
 const SHOWN_VALUE_CHARS = 120;
-/** The visible page is loaded again after this time, or later if loading it is slow. */
+/** A page that may have changed is loaded again after this time, or later if loading it is slow. */
 const REFRESH_MS = 500;
+/** The version of an expiring value has this marker, and then only the start of its board's id. */
+const EXPIRING = /^ff756e74696c(.{34})/;
 const utf8 = new TextEncoder();
 const items = find('items');
 const box = find('browse-text');
@@ -30,6 +35,11 @@ let asked = 0;
 let loading = 0;
 /** The last load failed, and its error is shown. */
 let isStale = false;
+/** A key of this page has changed since the last load began, or that load may have missed some. */
+let isChanged = false;
+/** The prefixes that the reader may list. */
+let readable = [];
+const follower = new Follower(noteChanges);
 /** How many items the pages before this one have. */
 let before = [0];
 let shown = [];
@@ -59,6 +69,12 @@ export function start() {
     load(key);
   };
   editor.start(done, written);
+  readings.start();
+  rules.start(() => {
+    readings.note(null);
+    load();
+  });
+  document.addEventListener('visibilitychange', follow);
   // The router has read the route by the next task.
   addEventListener('popstate', () => setTimeout(() => {
     if (!router.isShown('data')) return;
@@ -68,10 +84,29 @@ export function start() {
   refresh();
 }
 
-/** Keeps the visible keys current. It takes at most a fifth of the time, however large they are. */
+const isVisible = () => router.isShown('data') && !find('bucket').hidden;
+
+const follow = () => follower.follow(isVisible() ? readable : []);
+
+function noteChanges(keys) {
+  readings.note(keys);
+  // A board orders keys by their bytes, and JavaScript by UTF-16.
+  const isAfter = (one, other) => String.fromCharCode(...utf8.encode(one)) > String.fromCharCode(...utf8.encode(other));
+  const isOnPage = (key) => key.toLowerCase().includes(wanted.toLowerCase()) && isAfter(key, starts.at(-1) ?? '') && (next === null || !isAfter(key, next));
+  // A running load may end at another key, and nothing tells a guest of a newly published prefix.
+  isChanged ||= keys === null || loading > 0 || owner.isRestricted() || keys.some(isOnPage);
+}
+
+/** Keeps the visible keys current, by polling if they cannot be followed. It takes at most a fifth of the time, however large they are. */
 async function refresh() {
   const start = performance.now();
-  if (router.isShown('data') && !find('bucket').hidden && loading === 0) await load(undefined, true);
+  follow();
+  if (isVisible()) {
+    if (loading === 0 && (isChanged || isStale || !follower.isLive)) await load(undefined, true);
+    else if (shown.some(needsTimes)) loadTimes();
+    showTimes();
+    await readings.refresh(follower.isLive);
+  }
   setTimeout(refresh, Math.max(REFRESH_MS, 4 * (performance.now() - start)));
 }
 
@@ -95,11 +130,12 @@ export async function load(key, isRefresh) {
   if (router.isShown('data') && router.search() !== wanted) restart();
   asked += 1;
   loading += 1;
+  isChanged = false;
   const mine = asked;
   const at = shown.findIndex((item) => JSON.parse(item.key) === key);
   find('browse-new').hidden = !owner.writes();
   try {
-    let page = await collect(mine, isRefresh);
+    let [page] = await Promise.all([collect(mine, isRefresh), rules.load()]);
     // The last key of this page is gone.
     while (mine === asked && page.found.length === 0 && starts.length > 1 && !page.degraded) {
       starts.pop();
@@ -109,6 +145,7 @@ export async function load(key, isRefresh) {
     if (mine !== asked) return;
     if (!isRefresh || isStale) complain('');
     isStale = false;
+    isChanged ||= page.degraded;
     shown = page.found;
     next = page.after;
     paint(page.degraded);
@@ -122,6 +159,9 @@ export async function load(key, isRefresh) {
     loading -= 1;
   }
 }
+
+/** The renewal of a lease changes no key, and neither does the return of a leader. */
+const needsTimes = (item) => expiry.isStrong(JSON.parse(item.version)) && (item.ttl_s || !expiry.timesOf(JSON.parse(item.key), JSON.parse(item.version)));
 
 /** A leader that does not answer must not hold up the list. */
 async function loadTimes() {
@@ -137,7 +177,8 @@ function showTimes() {
     const [key, version] = [JSON.parse(item.key), JSON.parse(item.version)];
     const [time, pill] = items.children[at]?.querySelector('[data-head=Written]').children ?? [];
     if (time) say(time, written(version, key, item.type));
-    if (pill) say(pill, item.locked ? 'held by a lock' : expiry.textOf(expiry.timesOf(key, version), item.ttl_s));
+    if (item.expires_ms) say(pill, `expires in ${duration(expiry.secondsUntil(Number(item.expires_ms)) * 1000)}`);
+    else if (pill) say(pill, item.locked ? 'held by a lock' : expiry.textOf(expiry.timesOf(key, version), item.ttl_s));
   });
 }
 
@@ -150,8 +191,10 @@ async function collect(mine, isRefresh) {
   let degraded = false;
   let looked = 0;
   // A guest lists one published prefix after the other.
-  const prefixes = (owner.isRestricted() ? await published.prefixes() : [''])
-    .filter((it, at, all) => !all.slice(0, at).some((wider) => it.startsWith(wider)) && (after === null || it > after || after.startsWith(it)));
+  readable = (owner.isRestricted() ? await published.prefixes() : [''])
+    .filter((it, at, all) => !all.slice(0, at).some((wider) => it.startsWith(wider)));
+  follow();
+  const prefixes = readable.filter((it) => after === null || it > after || after.startsWith(it));
   do {
     const limit = part === '' ? PAGE_ITEMS - found.length : SEARCHED_ITEMS;
     const page = membersOf(await callText('scan_items', { prefix: prefixes[0] ?? 'public/', limit, after: after || undefined }));
@@ -180,7 +223,7 @@ async function collect(mine, isRefresh) {
 function focus(key, at) {
   const rows = [...items.children];
   const row = rows.find((it) => it.key === key) ?? rows[Math.min(Math.max(at, 0), rows.length - 1)];
-  (row?.querySelector('button') ?? find('browse-new')).focus();
+  (row?.querySelector('.acts button') ?? find('browse-new')).focus();
 }
 
 /** Reads one item from a quorum of its copies and opens it. */
@@ -193,9 +236,11 @@ async function get(key) {
     const [first] = key.startsWith('strong/') ? JSON.parse(await callText('scan_items', { prefix: key, limit: 1 })).items : [];
     if (first) await expiry.load([...new Set([key, ...shown.map((item) => JSON.parse(item.key))])]);
     const times = expiry.timesOf(key, version);
-    const note = `Written ${written(version, key)}, read from ${many(Number(got.acks), 'replica')}`
+    const note = `Written ${written(version, key)}, read from ${got.acks === '0' ? 'the board’s buffer' : many(Number(got.acks), 'replica')}`
       + `${got.degraded === 'true' ? ' while a board is offline, which may have a newer value' : ''}.`;
-    editor.openItem(key, contentOf(got), note, version, first?.key === key ? { ...first, id: times?.lease, ttl_s: expiry.secondsLeft(times) ?? first.ttl_s } : {});
+    const expiresMs = Number(got.expires_ms);
+    const deadline = expiresMs ? { expiresMs, ttl_s: expiry.secondsUntil(expiresMs) } : {};
+    editor.openItem(key, contentOf(got), note, version, first?.key === key ? { ...first, id: times?.lease, ttl_s: expiry.secondsLeft(times) ?? first.ttl_s } : deadline);
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     complain(error.code === -32004
@@ -213,8 +258,9 @@ function written(version, key, isMerged) {
   // The version of a strong key names no board and no time.
   if (expiry.isStrong(version)) return expiry.timesOf(key, version)?.written ?? 'earlier';
   const ms = Math.floor(parseInt(version.slice(0, 16), 16) / 65536);
+  const id = version.slice(17).match(EXPIRING)?.[1] ?? version.slice(17);
   // The version of a merged value names no board.
-  return isMerged ? moment(ms) : `${moment(ms)} by ${ring.nameOf(version.slice(17))}`;
+  return isMerged ? moment(ms) : `${moment(ms)} by ${ring.nameOf(id)}`;
 }
 
 const complain = (text) => report('bucket-fault', text);
@@ -224,7 +270,7 @@ function paint(degraded) {
   const old = new Map([...items.children].map((line) => [line.state, line]));
   const focused = document.activeElement?.closest('#items tr') && document.activeElement.getAttribute('aria-label');
   const lines = shown.map((item) => {
-    const state = `${item.key}${item.version}${item.ttl_s}${owner.writes()}`;
+    const state = `${item.key}${item.version}${item.ttl_s}${owner.writes()}${rules.covers(JSON.parse(item.key))}`;
     const line = old.get(state) ?? Object.assign(row(item), { state });
     const mark = line.querySelector('input');
     if (mark) mark.checked = chosen.has(line.key);
@@ -287,8 +333,9 @@ function row(members) {
     owner.writes() ? choice(key) : null, keyText(key, 100));
   const kind = merged.KINDS[content.type]?.name;
   const line = make('tr', { role: 'row' }, head,
-    cell('Value', make('span', { class: 'mono' }, kind && make('span', { class: 'kind' }, kind), shown)), number,
-    cell('Written', make('span'), members.ttl_s && make('span', { class: 'pill' })), acts);
+    cell('Value', rules.covers(key) ? act('History', `History of ${key}`, () => readings.open(key)) : null,
+      make('span', { class: 'mono' }, kind && make('span', { class: 'kind' }, kind), shown)), number,
+    cell('Written', make('span'), (members.ttl_s ?? members.expires_ms) && make('span', { class: 'pill' })), acts);
   line.key = key;
   return line;
 }

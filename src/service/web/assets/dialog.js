@@ -65,7 +65,7 @@ function open(id, title, word, work) {
   const go = /** @type {HTMLButtonElement} */ (byId(`${id}-go`));
   say(byId(`${id}-title`), title);
   say(go, word);
-  go.classList.toggle('danger', /^(Delete|Erase|Erase and use|Keep no trash|Remove|Replace|Revoke)$/.test(word));
+  go.classList.toggle('danger', /^(Delete|Erase|Erase and use|Keep no trash|Purge|Remove|Replace|Revoke)$/.test(word));
   report(`${id}-fault`, '');
   byId(`${id}-cancel`).onclick = () => dialogOf(id).close();
   byId(`${id}-form`).onsubmit = async (event) => {

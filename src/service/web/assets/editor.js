@@ -4,6 +4,7 @@
 import { Failure, call, callText } from './wire.js';
 import { report } from './dom.js';
 import { protect } from './dialog.js';
+import * as expiry from './expiry.js';
 import * as merged from './merged.js';
 import * as owner from './owner.js';
 import { bytes, cut, find, keyText, laidOut, make, many, say } from './word.js';
@@ -15,7 +16,7 @@ const ttl = find('editor-ttl');
 const forms = [...document.querySelectorAll('#editor-form input[name="form"]')];
 const utf8 = new TextEncoder();
 const LEASE_ENDED = -32004;
-const TTL_S_MAX = 2592000;
+const TTL_DAYS_MAX = { strong: 30, ordinary: 3650 };
 let form = 'json';
 let changed = () => {};
 let removing = [];
@@ -24,7 +25,7 @@ let isLaidOut = false;
 /** What a save replaces, '' for nothing: as it was opened, or as the reader was told since. */
 let base = '';
 let opened = '';
-/** The item's expiry: the seconds left as `ttl_s`, the `id` of its lease, and whether it belongs to a lock. */
+/** The item's expiry: the seconds left as `ttl_s`, and `expiresMs` or else the `id` of its lease and whether it belongs to a lock. */
 let lease = {};
 let written = () => '';
 
@@ -39,7 +40,6 @@ export function start(onChange, onWritten) {
     complain('');
     merged.show(event.target.value);
   });
-  key.addEventListener('input', offerExpiry);
   find('editor-form').addEventListener('submit', save);
   find('editor-cancel').addEventListener('click', () => dialog.close());
   find('editor-remove').addEventListener('click', () => ask([key.value]));
@@ -80,7 +80,6 @@ function open(title, name, exists, as, text, note) {
   const writes = owner.writes() && !lease.locked;
   ttl.value = lease.ttl_s ?? '';
   ttl.readOnly = !writes;
-  offerExpiry();
   value.readOnly = !writes;
   find('editor-remove').hidden = !exists || !writes;
   find('editor-save').hidden = !writes;
@@ -99,10 +98,6 @@ function open(title, name, exists, as, text, note) {
   measure();
   if (!dialog.open) dialog.showModal();
   (exists || name ? value : key).focus();
-}
-
-function offerExpiry() {
-  ttl.parentElement.hidden = !key.value.startsWith('strong/');
 }
 
 /** The same value in another form, when it has one. */
@@ -211,7 +206,8 @@ async function isReplaceable() {
   const kind = merged.KINDS[item.type]?.name;
   // A busy counter has another version each time, and could never be replaced.
   const found = kind ? `${kind} ${item.key}` : item.version;
-  if (found === base) return true;
+  // A listing lacks a buffered value, so it may have an older version than the one that was opened.
+  if (found === base || (!kind && found < base)) return true;
   complain(kind ? `This key holds a ${kind}. Choose Replace to turn it into a plain value that no longer merges, or Cancel to keep it.`
     : `${base === '' ? 'There is an item under this key already' : 'The item was changed while you edited it'}${item.key.startsWith('strong/') ? '' : `, written ${written(item.version, item.key)}`}. `
     + `Choose Replace to overwrite it, or Cancel to keep it.`);
@@ -225,14 +221,18 @@ async function save(event) {
   if (merged.isShown()) return owner.writes() && merged.submit();
   if (key.value === '') return complain('Enter a key of 1 to 1,024 bytes.', key);
   let content;
-  // The key keeps its lease, and so the time that it has left.
-  const keepsLease = lease.id !== undefined && ttl.value.trim() === String(lease.ttl_s);
+  // The key keeps its lease or its deadline, and so the time that it has left.
+  const keepsExpiry = ttl.value.trim() === String(lease.ttl_s);
+  const keepsLease = keepsExpiry && lease.id !== undefined;
+  const daysMax = TTL_DAYS_MAX[key.value.startsWith('strong/') ? 'strong' : 'ordinary'];
+  if (keepsExpiry && lease.expiresMs <= Date.now()) return complainOfExpiry();
   try {
     content = member();
-    if (!ttl.parentElement.hidden && ttl.value.trim()) {
+    if (ttl.value.trim()) {
       if (!/^[1-9]\d*$/.test(ttl.value.trim())) return complain('The expiry is a whole number of seconds, or empty for never.', ttl);
-      if (!keepsLease && Number(ttl.value) > TTL_S_MAX) return complain(`The expiry is at most ${TTL_S_MAX} seconds, which is 30 days.`, ttl);
-      content += keepsLease ? `,"lease":${lease.id}` : `,"ttl_s":${ttl.value.trim()}`;
+      if (!keepsLease && Number(ttl.value) > daysMax * 86400) return complain(`The expiry is at most ${daysMax * 86400} seconds, which is ${daysMax} days.`, ttl);
+      const seconds = keepsExpiry && lease.expiresMs ? expiry.secondsUntil(lease.expiresMs) : ttl.value.trim();
+      content += keepsLease ? `,"lease":${lease.id}` : `,"ttl_s":${seconds}`;
     }
   } catch (error) {
     return complain(error.message, value);
@@ -241,19 +241,22 @@ async function save(event) {
   try {
     if (!await isReplaceable()) return undefined;
     const copies = `"consistency":"${find('editor-copies').value}"`;
-    await callText('put', `{"key":${JSON.stringify(key.value)},${copies},${content}}`);
+    const { buffered } = await call('put', `{"key":${JSON.stringify(key.value)},${copies},${content}}`);
     dialog.close();
-    changed(`Stored ${keyText(key.value, 40)}.`, key.value);
+    changed(buffered ? `Buffered ${keyText(key.value, 40)}. The list shows the value once the board has stored it.` : `Stored ${keyText(key.value, 40)}.`, key.value);
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    if (keepsLease && error.code === LEASE_ENDED) {
-      lease = { ...lease, id: undefined };
-      complain('Its time has run out meanwhile. To store it anew, check the seconds, and save again.', ttl);
-    } else complain(error);
+    if (keepsLease && error.code === LEASE_ENDED) complainOfExpiry();
+    else complain(error);
   } finally {
     find('editor-save').disabled = false;
   }
   return undefined;
+}
+
+function complainOfExpiry() {
+  lease = { ttl_s: lease.ttl_s };
+  complain('Its time has run out meanwhile. To store it anew, check the seconds, and save again.', ttl);
 }
 
 /** Asks whether items are to go. */

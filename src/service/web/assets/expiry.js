@@ -1,4 +1,4 @@
-// When the strong keys were written, and when they expire. Only the leader of their voters knows that.
+// When keys expire, and when the strong keys were written. For strong keys, only the leader of their voters knows both.
 
 import { callText, elementsOf, membersOf } from './wire.js';
 import { duration, moment } from './word.js';
@@ -41,6 +41,9 @@ export const timesOf = (key, version) => (known.get(key)?.version === version ? 
 
 /** @type {(times?: Times) => number | undefined} */
 export const secondsLeft = (times) => (times?.endMs === undefined ? undefined : Math.max(1, Math.ceil((times.endMs - performance.now()) / 1000)));
+
+/** @param {number} expiresMs The deadline of an ordinary key. */
+export const secondsUntil = (expiresMs) => Math.max(1, Math.ceil((expiresMs - Date.now()) / 1000));
 
 /**
  * @param {Times | undefined} times

@@ -48,7 +48,7 @@ export function leftOut() {
 export const offline = () => nodes.filter((node) => !node.alive);
 export const hasOffline = () => nodes.some((node) => !node.alive);
 export const nodeOf = (hash) => nodes.find((node) => node.hash === hash);
-export const nameOf = (hash) => { const node = nodeOf(hash); return node ? called(node) : short(hash); };
+export const nameOf = (hash) => { const node = nodeOf(hash) ?? nodes.find((it) => hash && it.hash.startsWith(hash)); return node ? called(node) : short(hash); };
 
 /** Called when the picture's measures have changed. */
 export function onRedraw(again) { redraw = again; }

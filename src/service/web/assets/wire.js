@@ -25,15 +25,15 @@ const PAIRING_TIME_MAX_MS = 40000;
 let number = 0;
 
 /** Calls a method; `params` is an object, or the text of one. Answers the text of the result. A dry
- * call changes nothing, and its result says what would change. */
-export async function callText(method, params, dest, isDry) {
+ * call changes nothing, and its result says what would change. A `signal` replaces the timeout. */
+export async function callText(method, params, dest, isDry, signal) {
   number += 1;
   const text = typeof params === 'string' ? params : JSON.stringify(params ?? {});
   const to = dest ? `,"dest":${JSON.stringify(dest)},"forward":true` : '';
   const body = `{"jsonrpc":"2.0","id":${number},"method":"${method}"${text && `,"params":${text}`}${to}${isDry ? ',"dry":true' : ''}}`;
   let answer;
   try {
-    const response = await post('/rpc', body, method === 'add_site' ? PAIRING_TIME_MAX_MS : TIME_MAX_MS);
+    const response = await post('/rpc', body, method === 'add_site' ? PAIRING_TIME_MAX_MS : TIME_MAX_MS, signal);
     answer = await response.text();
   } catch {
     throw new Failure('This board does not answer. The page reconnects by itself, '
@@ -83,8 +83,8 @@ function withoutCommands(text) {
 }
 
 /** Calls a method and answers its result as a value. */
-export async function call(method, params, dest, isDry) {
-  return JSON.parse(await callText(method, params, dest, isDry));
+export async function call(method, params, dest, isDry, signal) {
+  return JSON.parse(await callText(method, params, dest, isDry, signal));
 }
 
 const polled = [];
@@ -106,8 +106,8 @@ async function sendBatch(calls) {
   calls.forEach(({ resolve }, id) => resolve(answers[id]?.result ?? null));
 }
 
-const post = (path, body, timeMaxMs = TIME_MAX_MS) => fetch(path, {
-  method: 'POST', headers: { 'Content-Type': 'application/json' }, body, signal: AbortSignal.timeout(timeMaxMs),
+const post = (path, body, timeMaxMs = TIME_MAX_MS, signal = AbortSignal.timeout(timeMaxMs)) => fetch(path, {
+  method: 'POST', headers: { 'Content-Type': 'application/json' }, body, signal,
 });
 
 /** Asks a path of the owner's below /presentation; without a body it only looks. */
