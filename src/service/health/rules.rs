@@ -260,7 +260,8 @@ fn needs_room(problem: &P) -> bool {
     is_disk_full(problem)
         || matches!(
             problem,
-            P::Room(Room::Short(_) | Room::Trash(_)) | P::Data(Data::Kept { .. })
+            P::Room(Room::Short(_) | Room::Trash(_) | Room::Readings(_))
+                | P::Data(Data::Kept { .. })
         )
 }
 

@@ -5,6 +5,7 @@
 
 mod csv;
 pub mod query;
+mod room;
 mod segments;
 mod upkeep;
 pub mod window;
@@ -22,6 +23,7 @@ use roundel_base::limit;
 use roundel_base::reading::{self, Rule, Rules, segment};
 use roundel_base::strong;
 
+pub(crate) use self::room::{ReadingState, add_problems};
 pub use self::segments::{Segment, Segments};
 pub use self::upkeep::run as age_readings;
 use crate::context::CallContext;
@@ -195,5 +197,6 @@ async fn purge_key_history(
             break;
         }
     }
+    room::forget(service);
     Ok(result)
 }

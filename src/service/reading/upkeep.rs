@@ -63,6 +63,7 @@ pub async fn run(service: Service) {
     loop {
         while Rules::of(&program.borrow_and_update()).0.is_empty() {
             counted_since = None;
+            super::room::forget(&service);
             if program.changed().await.is_err() {
                 return;
             }
@@ -75,6 +76,7 @@ pub async fn run(service: Service) {
         } else {
             counted_since = None;
         }
+        let _ = super::room::count(&service).await;
         let period = role.map_or(Duration::from_secs(60), |it| it.period());
         service.sleep(period).await;
     }

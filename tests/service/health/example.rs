@@ -184,7 +184,7 @@ fn storage() -> Vec<Problem> {
     let effects = [TrashEffect::WillStopBucket, TrashEffect::StopsBucket, TrashEffect::FillsRing];
     [all(disks), all(data), all([Fullness::Low, Fullness::Full].map(short)),
         all(effects.map(trash)), all(lacks),
-        all([Room::NeedsFullBoards(vec![board("barn"), shed()])])].concat()
+        all([Room::NeedsFullBoards(vec![board("barn"), shed()]), Room::Readings(9 << 30)])].concat()
 }
 
 #[rustfmt::skip]

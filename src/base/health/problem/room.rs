@@ -22,6 +22,8 @@ pub const TRASH_KEY: &str = "trash ";
 pub enum Room {
     Short(Shortage),
     Trash(LargeTrash),
+    /// The history of keys takes these bytes of a ring that has little room.
+    Readings(u64),
     /// These full boards hold the lists of files, which the boards with room could do alone.
     NeedsFullBoards(Vec<Board>),
     /// New files lack a replica, or soon will, until `board` gets a disk. `purchase` is the
@@ -114,6 +116,18 @@ impl Room {
         let (alert, purchase) = match self {
             Room::Short(it) => (it.describe(), &it.purchase),
             Room::Trash(it) => return it.describe(),
+            Room::Readings(bytes) => {
+                let size = amount(*bytes);
+                let wording = Wording::new(
+                    format!("The history of keys takes {size}, and the ring is nearly full"),
+                    "If you do not need all those past values, keep them for a shorter time under \
+                     Keys.",
+                    "`roundel history keys:PREFIX --keep 7d` removes older values within an hour, \
+                     and `--purge` destroys all of them. To keep them, use larger disks.",
+                );
+                let alert = Alert::new("history_fills_ring", K::TrashLarge, "readings", wording);
+                return alert.with(Action::MakeRoom);
+            }
             Room::NeedsFullBoards(boards) => {
                 let wording = Wording::new(
                     format!(

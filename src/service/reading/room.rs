@@ -1,0 +1,51 @@
+//! Reports a history of keys that takes much of a ring that is nearly full.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use roundel_base::call::CallError;
+use roundel_base::health::Room;
+
+use super::Segments;
+use crate::Service;
+use crate::health::{Report, is_room_low, stored_bytes};
+
+/// The part of the ring's data below which a history is not reported.
+const SIGNIFICANT_PART: u64 = 100;
+
+/// The bytes of all segments. They are counted only while the room is short, and are 0 otherwise.
+#[derive(Debug, Default)]
+pub(crate) struct ReadingState(AtomicU64);
+
+/// Counts the segments if half of the room that is left would be too little.
+pub(super) async fn count(service: &Service) -> Result<(), CallError> {
+    let Ok(usage) = service.objects().recent_usage().await else {
+        return Ok(());
+    };
+    let mut bytes = 0;
+    if is_room_low(stored_bytes(&usage), usage.writable_bytes / 2) {
+        let mut walk = Segments::below("");
+        while let Some(page) = walk.next(service.board()).await? {
+            let sizes = page
+                .iter()
+                .map(|it| it.name.as_str().len() + it.bytes.len());
+            bytes += sizes.sum::<usize>() as u64;
+        }
+    }
+    service.shared.readings.0.store(bytes, Relaxed);
+    Ok(())
+}
+
+/// Forgets the count, because segments were removed or none are kept any more.
+pub(super) fn forget(service: &Service) {
+    service.shared.readings.0.store(0, Relaxed);
+}
+
+/// Reports a history that is larger than the room that is left, by the rule for a trash.
+pub(crate) fn add_problems(service: &Service, report: &mut Report) {
+    let bytes = service.shared.readings.0.load(Relaxed);
+    let is_oversized = report.file_usage().is_some_and(|usage| {
+        let (stored, left) = (stored_bytes(usage), usage.writable_bytes);
+        is_room_low(stored, left) && bytes > left && bytes >= stored / SIGNIFICANT_PART
+    });
+    report.add_all(is_oversized.then_some(Room::Readings(bytes)));
+}
