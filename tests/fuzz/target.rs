@@ -109,6 +109,22 @@ pub fn run(name: &str, bytes: &[u8]) {
     memory::check(name, bytes.len(), || target(bytes));
 }
 
+/// A segment of readings, and a value from which a query takes a field and a number.
+fn readings(bytes: &[u8]) {
+    use roundel::base::reading::segment::{Reading, decode};
+    use roundel::base::version::Stamp;
+    let (bytes, stamp) = (bytes::Bytes::copy_from_slice(bytes), Stamp(1 << 56));
+    for (step_ms, field) in [(None, Some("a.b".into())), (Some(1_000), None)] {
+        let all = Stamp(0)..Stamp(u64::MAX);
+        let mut window = roundel::service::reading::window::Window::new(all, 9, step_ms, field);
+        let value = Value::Json(bytes.clone());
+        window.add(Reading { stamp, value });
+        decode(stamp, &bytes).for_each(|it| window.add(it));
+        window.trim();
+        assert!(window.readings.len() + window.steps.len() <= 9);
+    }
+}
+
 /// Beacons, messages and whispers of ZRE peers.
 pub fn zre(bytes: &[u8]) {
     if let Some(beacon) = Beacon::read(bytes) {
@@ -148,6 +164,7 @@ pub fn worker(bytes: &[u8]) {
 /// Paths, queries, forms and bare values of simple HTTP clients, and the times in them.
 pub fn form(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
+    readings(bytes);
     let _ = roundel::proto::schedule::zone::moment::parse(&text, "Europe/Berlin", 1 << 41);
     assert_eq!(form::decode(&form::encode(&text)).as_deref(), Ok(&*text));
     for (_, value) in form::parameters(&text).unwrap_or_default() {

@@ -8,6 +8,8 @@
 //! | `client` | HTTP and JSON-RPC requests |
 //! | `health` | the catalogue of problems, and the readers that must agree on them |
 //! | `conversion` | plain copies that become encrypted, and a keeper that tampers |
+//! | `reading` | the history of keys, and followers over HTTP |
+//! | `key_copy` | expiring keys and the history of keys in off-site copies |
 //! | `trash` | the trash that buckets have by default |
 //! | `council`, `watch`, `copy`, `restore`, `whole`, `first_copy`, `notify` | checked workloads |
 
@@ -25,9 +27,11 @@ mod erasure;
 mod executor;
 mod first_copy;
 mod health;
+mod key_copy;
 mod line;
 mod notify;
 mod old_version;
+mod reading;
 mod restore;
 mod trash;
 mod watch;
@@ -88,6 +92,11 @@ fn restore_is_not_copied_back_and_reports_missing_files() {
 #[test]
 fn whole_ring_is_kept_while_buckets_change_and_comes_back_after_a_fire() {
     run_seeds("whole_ring", whole::run);
+}
+
+#[test]
+fn history_and_deadlines_come_back_after_a_fire() {
+    run_seeds("history_and_deadlines", key_copy::run_burnt);
 }
 
 #[test]

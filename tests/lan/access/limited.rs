@@ -18,6 +18,10 @@ const REQUESTS: &str = r#"
 k--- PUT /kv/a/1 1
 k--- GET /kv/a/1
 k--- GET /kv/?prefix=a/
+k--- GET /kv/a/1?history
+---- GET /kv/b?history
+k--- RPC watch_items "params":{"prefix":"a/"}
+---- RPC watch_items "params":{"prefix":"a"}
 ---- GET /kv/
 ---- GET /kv/b
 ---- DELETE /kv/b

@@ -74,7 +74,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
          get_erasure get_published \
          get_machine get_data_state get_health get_failover sum_objects get_former_nodes \
-         resolve_paths get_strong_times",
+         resolve_paths get_strong_times get_key_history list_key_histories",
     ),
     (
         Scope::Write,
@@ -102,7 +102,8 @@ const NEEDS: [(Scope, &str); 3] = [
          purge_history set_proxy_trust get_boot_report set_update_key erase_board \
          get_authority drop_old_certificates \
          retire_board set_failover set_certificate get_certificate remove_certificate \
-         get_backups retire_backup confirm_sheet keep_credential set_published",
+         get_backups retire_backup confirm_sheet keep_credential set_published \
+         set_key_history purge_key_history",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
