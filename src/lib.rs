@@ -126,6 +126,8 @@
 //! | failure detection (SWIM) | `proto/detector/` |
 //! | the replicas of a key; Chord routing | `proto/{placement,ring,board/chord}/` |
 //! | quorum reads and writes, scans | `proto/replication/`, `proto/board/bucket/` |
+//! | expiry; the history of keys | `base/expiry`; `{base,proto/board/bucket,service}/reading/` |
+//! | following keys | `proto/board/follow/`, `service/follow/` |
 //! | counters, sets and maps: the join; changes | `base/merge/`; `proto/board/bucket/mutate` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | witnesses, disk probes, the scrub, evidence of health | `proto/board/integrity/` |
@@ -181,6 +183,9 @@
 //! - A board that doubts its records sets them aside. It deletes one only if a replica has it or a
 //!   newer version, or is a witness of its removal.
 //! - A tombstone is collected only when no board in the roster holds an older version.
+//! - An expired value is removed only by a tombstone that no later write lies below. A write with
+//!   history and its reading are stored in one commit.
+//! - A follower that stays connected ends on the latest value of each key.
 //! - Replicas of a merged value are joined, never overwritten. An acknowledged count is counted
 //!   once, unless a put or remove of its key ends the value.
 //! - A file is visible only once all its blocks are acknowledged. A block is freed only when every

@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 54] = [
+const PAGES: [(&str, &str); 55] = [
     ("README.md", include_str!("../../README.md")),
     ("CHANGELOG.md", include_str!("../../CHANGELOG.md")),
     page!("readme"),
@@ -53,6 +53,7 @@ const PAGES: [(&str, &str); 54] = [
     page!("reference/backup-job"),
     page!("starting/use-the-web-page"),
     page!("starting/query-with-upnp"),
+    page!("starting/sensors"),
     page!("reference/problems"),
     page!("starting/play-media"),
     page!("developing/json-rpc"),
