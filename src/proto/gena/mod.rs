@@ -11,7 +11,8 @@
 //!
 //! An event that reaches none of the subscriber's URLs is lost, which shows as a gap in SEQ. A slow
 //! subscriber loses its oldest event. A subscription ends when it is cancelled or expires, after a
-//! few consecutive lost events, or when the subscriber rejects the SID.
+//! few consecutive lost events, or when the subscriber rejects the SID. A host at its limit loses
+//! its oldest subscription, because control points often exit without cancelling theirs.
 //!
 //! ```text
 //!            subscribe           initial event           change
@@ -83,13 +84,6 @@ pub enum Refused {
         max = limit::GENA_SUBSCRIPTIONS_MAX
     )]
     Full,
-    /// The subscriber's host is at its limit, which keeps one host from using up all subscriptions.
-    #[error(
-        "your host has reached its subscription limit ({max}); cancel a subscription or let one \
-         expire",
-        max = limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX
-    )]
-    Crowded,
     /// The board is stopping.
     #[error("the board is stopping; subscribe to another board")]
     Stopping,
@@ -151,6 +145,8 @@ struct Subscription {
     /// The host that subscribed, which also receives the events.
     source: IpAddr,
     callbacks: Vec<Callback>,
+    /// When the subscription was made or last renewed.
+    granted_at: Time,
     expires: Time,
     /// When the initial event is due; `None` once it has been queued.
     initial_at: Option<Time>,
@@ -259,7 +255,8 @@ impl Publisher {
                 let known = self.subscriptions.get_mut(&sid);
                 let known = known.filter(|known| known.topic == topic);
                 let seconds = timeout.seconds();
-                known.ok_or(Refused::Unknown)?.expires = now + duration(seconds);
+                let known = known.ok_or(Refused::Unknown)?;
+                (known.granted_at, known.expires) = (now, now + duration(seconds));
                 Ok(Granted { sid, seconds })
             }
             Request::Cancel { sid } => {
@@ -289,11 +286,7 @@ impl Publisher {
         if callbacks.is_empty() {
             return Err(Refused::Stranger);
         }
-        let per_source = self.subscriptions.values();
-        let per_source = per_source.filter(|known| known.source == own).count();
-        if per_source >= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX {
-            return Err(Refused::Crowded);
-        }
+        self.make_room_for(own);
         if self.subscriptions.len() >= limit::GENA_SUBSCRIPTIONS_MAX {
             return Err(Refused::Full);
         }
@@ -313,6 +306,7 @@ impl Publisher {
             topic,
             source: own,
             callbacks: callbacks.into_iter().map(callback).collect(),
+            granted_at: now,
             expires: now + duration(seconds),
             initial_at: Some(now + limit::GENA_FIRST_DELAY),
             seq: 0,
@@ -322,6 +316,16 @@ impl Publisher {
         };
         self.subscriptions.insert(sid.clone(), subscription);
         Ok(Granted { sid, seconds })
+    }
+
+    /// Ends the oldest subscription of a host that is at its limit.
+    fn make_room_for(&mut self, host: IpAddr) {
+        let own = || self.subscriptions.iter().filter(|it| it.1.source == host);
+        if own().count() >= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX
+            && let Some((oldest, _)) = own().min_by_key(|it| it.1.granted_at)
+        {
+            self.subscriptions.remove(&oldest.clone());
+        }
     }
 
     /// Updates the current values: one list per service, in the order of its variables.

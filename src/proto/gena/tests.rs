@@ -334,16 +334,20 @@ fn subscriptions_are_limited_to_32_and_cancelling_frees_one() {
 }
 
 #[test]
-fn one_host_has_eight_subscriptions_at_most() {
+fn ninth_subscription_of_a_host_replaces_its_oldest() {
     let mut harness = Harness::new();
-    let sids: Vec<_> = (0..8).map(|n| harness.subscribed(n % 2)).collect();
-    let callback = "<http://192.0.2.7:81/other>";
-    assert_eq!(harness.subscribe(RING, callback), Err(Refused::Crowded));
-    // The host can still renew, and a cancelled subscription frees a slot.
-    harness.renew(1, &sids[1]).unwrap();
-    harness.cancel(RING, &sids[0]).unwrap();
-    assert!(harness.subscribe(RING, callback).is_ok());
-    harness.publisher.check_invariants();
+    let subscribe = |harness: &mut Harness| {
+        harness.run(MS);
+        harness.subscribed(RING)
+    };
+    let mut sids: Vec<_> = (0..8).map(|_| subscribe(&mut harness)).collect();
+    // A renewal shows that the control point still runs, and a refused request ends nothing.
+    harness.renew(RING, &sids[0]).unwrap();
+    let refused = harness.subscribe(RING, "<http://192.0.2.8:80/n>");
+    assert_eq!(refused, Err(Refused::Stranger));
+    sids.push(subscribe(&mut harness));
+    let ended = sids.iter().filter(|sid| !harness.publisher.has(sid));
+    assert_eq!(Vec::from_iter(ended), [&sids[1]]);
 }
 
 #[test]

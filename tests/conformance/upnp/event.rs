@@ -112,19 +112,15 @@ async fn subscription_by_datagram_is_refused() {
 }
 
 #[tokio::test]
-async fn a_hosts_ninth_subscription_is_refused() {
+async fn a_hosts_ninth_subscription_replaces_its_first() {
     let board = board();
     let first = subscribe_directly(&board).await;
-    for _ in 1..8 {
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    for _ in 0..8 {
         subscribe_directly(&board).await;
     }
-    let fields = [NT, ("CALLBACK", "<http://192.0.2.7:5000/e>")];
-    let answer = send(&board, "SUBSCRIBE", &fields).await;
-    assert_eq!(answer.status, 503);
-    let body = String::from_utf8_lossy(&answer.body).into_owned();
-    assert!(body.contains("cancel a subscription"), "{body}");
-    send(&board, "UNSUBSCRIBE", &[("SID", &first)]).await;
-    subscribe_directly(&board).await;
+    let renewal = send(&board, "SUBSCRIBE", &[("SID", &first)]).await;
+    assert_eq!(renewal.status, 412);
 }
 
 /// A subscriber on loopback whose responses the test chooses.
