@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
 use hyper::body::{Body, Incoming};
-use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -43,8 +43,8 @@ use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
 use roundel_security::rnd1::SCHEME;
 use roundel_service::exchange::{Answer, Post, Request};
-use roundel_service::http::proxy;
 use roundel_service::http::streamed::is_streamed;
+use roundel_service::http::{origin, proxy};
 use roundel_service::stream::{AnswerBody, GRANT_PERIOD, Grant};
 use roundel_telemetry as telemetry;
 
@@ -197,8 +197,12 @@ async fn serve_http(
             let field = |name| request.headers().get(name)?.to_str().ok();
             let fields = [AUTHORIZATION, hyper::header::ACCEPT].map(field);
             let target = request.uri().path_and_query().map_or("", |it| it.as_str());
-            let response = if mode.has_fragment.load(Ordering::Relaxed) {
+            let is_shared =
+                request.headers().contains_key(ORIGIN) && origin::is_shared(target, info.secure);
+            let mut response = if mode.has_fragment.load(Ordering::Relaxed) {
                 refuse_fragment(connections, mode)
+            } else if is_shared && is_preflight(&request) {
+                response(origin::preflight(), None, true)
             } else if is_streamed(connections.service.front_ends(), fields, target) {
                 let exchange = exchange_streamed(request, info, (slot, mode), connections, stop);
                 Box::pin(exchange).await
@@ -214,6 +218,9 @@ async fn serve_http(
                 };
                 response(answer, body, fully_read)
             };
+            if is_shared {
+                share(&mut response);
+            }
             mode.is_answered.store(true, Ordering::Relaxed);
             telemetry::count_http(false, response.status().as_u16());
             Ok::<_, Infallible>(response)
@@ -259,6 +266,18 @@ async fn should_close(shutdown: &mut watch::Receiver<bool>, choice: Option<&Ring
     tokio::select! {
         () = stopped(shutdown) => {}
         () = choice.outdated() => {}
+    }
+}
+
+fn is_preflight(request: &hyper::Request<Incoming>) -> bool {
+    request.method() == hyper::Method::OPTIONS && request.body().is_end_stream()
+}
+
+/// Lets a page of another origin read a response.
+fn share(response: &mut hyper::Response<Outbound>) {
+    for (name, value) in origin::RESPONSE_FIELDS {
+        let value = HeaderValue::from_static(value);
+        response.headers_mut().insert(name, value);
     }
 }
 

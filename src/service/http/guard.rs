@@ -1,8 +1,8 @@
 //! Checks the head of a request before its body is read.
 //!
-//! The checks refuse a missing or foreign Host (DNS rebinding), a cross-site Origin, a content type
-//! that a web page can send without a preflight, and unsupported encodings. Every refusal has a
-//! status and a reason; `route` turns it into a JSON body.
+//! The checks refuse a missing or foreign Host (DNS rebinding), a cross-site Origin without a
+//! token, a content type that a web page can send without a preflight, and unsupported encodings.
+//! Every refusal has a status and a reason; `route` turns it into a JSON body.
 //!
 //! Source: RFC 9110 §7.2, §15.5.20 (421); RFC 6454 §7 (Origin); RFC 9112 §3.2.
 
@@ -66,11 +66,11 @@ pub fn check_head_for<'r>(
                 .strip_prefix(scheme)
                 .is_some_and(|site| site.eq_ignore_ascii_case(host))
         });
-        if !same {
+        if !same && !super::origin::admits_any(request, fields) {
             return refuse(
                 403,
-                "requests from pages of other sites are not allowed; open the page from the board \
-                 itself",
+                "pages of other sites may call only /rpc, /jsonrpc and /kv, with a token; use \
+                 https:// and send Authorization: Bearer TOKEN",
             );
         }
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`caller`] | authenticates the sender |
 //! | `guard` | checks the head of a request before its body is read |
+//! | [`origin`] | calls from pages of other origins |
 //! | `privacy` | the access rules of a private ring |
 //! | [`charge`] | runs a request within the limits of its source |
 //! | `route` | maps each path to its handler |
@@ -30,6 +31,7 @@ pub mod kv;
 pub mod login_probe;
 mod metrics;
 mod notation;
+pub mod origin;
 pub mod path;
 mod privacy;
 pub mod proxy;

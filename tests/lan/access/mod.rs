@@ -10,6 +10,7 @@ mod etcd;
 mod file;
 mod limited;
 mod marked;
+mod origin;
 mod site;
 mod transport;
 
