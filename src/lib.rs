@@ -148,7 +148,7 @@
 //! | how a ring gets an owner; published keys | `service/ownership/` |
 //! | HTTP routes and authentication | `service/http/` |
 //! | keys over HTTP; requests to webhooks | `service/http/kv`; `service/http/webhook` |
-//! | revocable tokens, webhooks, labels | `service/program/{credential,hook,label}` |
+//! | revocable tokens, webhooks, links, labels | `service/program/{credential,hook,link,label}` |
 //! | JSON-RPC; the rows and types of methods | `service/rpc/`; `service/method/` |
 //! | UPnP; the web page | `service/upnp/`; `service/web/` |
 //! | defining and running scripts | `service/program/`, `runtime/worker/`, `runtime/device/` |

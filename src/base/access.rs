@@ -113,7 +113,8 @@ pub enum Caller {
     },
     /// A paired site, whose call has this scope.
     Site(Scope),
-    /// A caller whose token, of this scope and id, is limited to a key prefix or a bucket.
+    /// A caller whose token, of this scope and id, is limited to a key prefix or a bucket. A
+    /// control point with a link is such a caller too.
     Limited(Scope, [u8; 8]),
 }
 

@@ -68,6 +68,7 @@ pub(super) fn reserved(word: &str) -> Option<Failure> {
     let next = match word {
         "timer" | "cron" => "to schedule a job, see `roundel script --help`",
         "trash" | "versions" => "see `roundel ls --removed` and `roundel ls --versions`",
+        "link" => "to create a link for a control point, see `roundel key link --help`",
         "hook" | "webhook" => "to create a webhook, see `roundel key hook --help`",
         "incr" | "incrby" | "decr" | "decrby" => "to change a counter, use `roundel count KEY BY`",
         "sadd" | "srem" => "to change a set, use `roundel add` and `roundel discard`",

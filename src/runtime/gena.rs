@@ -23,7 +23,7 @@ use roundel_base::time::Time;
 use roundel_proto::gena::{Granted, Notify, Outcome, Publisher, Refused, SubscribeRequest};
 use roundel_script::BoxFuture;
 use roundel_service::health::Evented;
-use roundel_service::upnp::device;
+use roundel_service::upnp::{Subscriber, device};
 use roundel_service::{self as service};
 use roundel_wire::gena::Sid;
 
@@ -34,7 +34,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Some problems appear without a change of the board, so subscribers also cause regular queries.
 const REFRESH_PERIOD: Duration = Duration::from_secs(15);
 
-type PendingRequest = (SubscribeRequest, oneshot::Sender<Result<Granted, Refused>>);
+type Reply = oneshot::Sender<Result<Granted, Refused>>;
+type PendingRequest = (SubscribeRequest, Subscriber, Reply);
 /// Reads the current values; `None` if that failed.
 type ValueSource = Box<dyn Fn() -> BoxFuture<'static, Option<Values>> + Send>;
 
@@ -96,17 +97,18 @@ fn spawn(
         done,
         outcomes,
         publisher,
+        subscribers: BTreeMap::new(),
         deliveries: BTreeMap::new(),
         start: Instant::now(),
         refresh_at: None,
         refreshed_at: None,
     };
     tokio::spawn(task.run());
-    std::sync::Arc::new(move |request| {
+    std::sync::Arc::new(move |request, subscriber| {
         let sender = sender.clone();
         Box::pin(async move {
             let (reply, granted) = oneshot::channel();
-            let sent = sender.send((request, reply)).await;
+            let sent = sender.send((request, subscriber, reply)).await;
             sent.map_err(|_| Refused::Stopping)?;
             granted.await.map_err(|_| Refused::Stopping)?
         })
@@ -120,6 +122,7 @@ struct Task {
     done: mpsc::UnboundedSender<(Sid, u32, Outcome)>,
     outcomes: mpsc::UnboundedReceiver<(Sid, u32, Outcome)>,
     publisher: Publisher,
+    subscribers: BTreeMap<Sid, Subscriber>,
     /// Deliveries in flight, by subscription.
     deliveries: BTreeMap<Sid, AbortHandle>,
     start: Instant,
@@ -153,8 +156,19 @@ impl Task {
                 self.refresh().await;
             }
             self.publisher.handle_timeout(self.now());
+            self.check_subscribers();
             self.deliver();
         }
+    }
+
+    /// Cancels the subscriptions whose grant has ended, and drops the state of all that have ended.
+    fn check_subscribers(&mut self) {
+        self.subscribers.retain(|sid, subscriber| {
+            if subscriber.grant.as_ref().is_some_and(|grant| !grant()) {
+                self.publisher.cancel(sid);
+            }
+            self.publisher.has(sid)
+        });
     }
 
     /// Starts pending deliveries and aborts those whose subscription has ended, so that a client
@@ -188,9 +202,14 @@ impl Task {
         [machine, self.refresh_at].into_iter().flatten().min()
     }
 
-    fn handle_request(&mut self, (request, reply): PendingRequest) {
+    fn handle_request(&mut self, (request, subscriber, reply): PendingRequest) {
+        self.check_subscribers();
         let was_idle = self.publisher.is_idle();
         let granted = self.publisher.handle_request(self.now(), request);
+        if let Ok(Granted { sid, .. }) = &granted {
+            // A renewal keeps the rights with which the subscription was made.
+            self.subscribers.entry(sid.clone()).or_insert(subscriber);
+        }
         if was_idle && granted.is_ok() {
             // The first query covers all earlier changes.
             self.changes.mark_unchanged();

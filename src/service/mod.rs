@@ -137,7 +137,8 @@ pub type WrittenSource = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 /// The pending response to a GENA subscription request.
 pub type SubscribeFuture = Pin<Box<dyn Future<Output = Result<Granted, Refused>> + Send>>;
 /// Passes a subscription request to the GENA publisher, which holds the subscriptions.
-pub type Publisher = Arc<dyn Fn(SubscribeRequest) -> SubscribeFuture + Send + Sync>;
+pub type Publisher =
+    Arc<dyn Fn(SubscribeRequest, upnp::Subscriber) -> SubscribeFuture + Send + Sync>;
 
 /// The environment of a service: values that are constant while the board runs, and sources of the
 /// values that change.
@@ -242,6 +243,7 @@ const METHODS: &[&[Method]] = &[
     program::exposure::METHODS,
     ownership::published::METHODS,
     program::hook::METHODS,
+    program::link::METHODS,
     program::s3_key::METHODS,
     failover::authority::METHODS,
     program::certificate::METHODS,

@@ -152,6 +152,18 @@ fn replace_webhook(browser: &Browser) {
     answer(browser, "stops working", "#sure-go");
 }
 
+fn create_and_revoke_link(browser: &Browser) {
+    browser.click("#link-new");
+    browser.fill("#field-name", "panel");
+    browser.fill("#field-prefix", "lamp/");
+    let url = &create(browser, "access-link")[0];
+    assert!(shell(&format!("curl -s {url}")).1.contains("(panel)"));
+    browser.wait_for_text("#link-rows", "Read only · keys lamp/");
+    browser.click("[aria-label='Revoke panel']");
+    answer(browser, "stops working", "#sure-go");
+    browser.wait_for_text("#link-empty:not([hidden])", "No links yet");
+}
+
 #[test]
 fn forms_give_what_they_say_and_replacements_keep_their_rights() {
     exclusive(|| {
@@ -192,6 +204,7 @@ fn forms_give_what_they_say_and_replacements_keep_their_rights() {
         browser.capture_page("access-exposed", None);
         replace_s3_keys(browser);
         replace_webhook(browser);
+        create_and_revoke_link(browser);
 
         browser.go("overview");
         press(browser, "2 webhooks", "Keep…");

@@ -31,7 +31,7 @@ pub fn environment(id: Id, at: SocketAddr) -> Environment {
         description_xml: Arc::new(|local| Bytes::from(format!("<root>{local}</root>"))),
         config_id: Default::default(),
         server: "Linux/0 UPnP/1.1 roundel/0".into(),
-        publisher: Arc::new(|_| Box::pin(std::future::pending())),
+        publisher: Arc::new(|_, _| Box::pin(std::future::pending())),
         // The board is unclaimed, and no password can be stored at this path.
         owner: Keeper::new(Path::new("/nowhere"), None).unwrap(),
         // The board was not booted from an image.

@@ -12,7 +12,7 @@ use crate::client::{json_lines, location, run_strict_client, start_on_loopback};
 /// Calls an action and returns its output arguments.
 ///
 /// # Errors The client's output.
-fn call(board: &Board, url: &str, action: &str, arguments: &[&str]) -> Result<Value, String> {
+pub fn call(board: &Board, url: &str, action: &str, arguments: &[&str]) -> Result<Value, String> {
     let output = run_strict_client(board, &[&["call-action", url, action], arguments].concat());
     match json_lines(&output).pop() {
         Some(answer) => Ok(answer["out_parameters"].clone()),
@@ -27,7 +27,7 @@ fn allow_writes(lab: &Lab, name: &str) {
 }
 
 const RING: &str = "urn:roundel-org:service:Ring:1";
-const BUCKET: &str = "urn:roundel-org:service:Bucket:1";
+pub const BUCKET: &str = "urn:roundel-org:service:Bucket:1";
 
 fn text<'a>(answer: &'a Value, name: &str) -> &'a str {
     answer[name]

@@ -15,7 +15,7 @@ use crate::ROUNDEL;
 use crate::client::{BackgroundProgram, json_lines, location, upnp_client};
 
 /// Returns the values of `variable` in the client's output, in the order received.
-fn event_values(output: &str, variable: &str) -> Vec<Value> {
+pub fn event_values(output: &str, variable: &str) -> Vec<Value> {
     let whole = &output[..output.rfind('\n').map_or(0, |end| end + 1)];
     let lines = json_lines(whole).into_iter();
     let values = lines.map(|line| line["state_variables"][variable].clone());

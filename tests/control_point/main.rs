@@ -11,6 +11,7 @@ mod discovery;
 mod event;
 mod library;
 mod light;
+mod link;
 mod mdns;
 mod media;
 mod multicast;

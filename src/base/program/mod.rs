@@ -45,19 +45,21 @@ pub const SHARE_SALT: &str = "token//shares";
 /// The prefix of the settings that mark a bucket as public.
 pub const PUBLIC_BUCKETS: &str = "public/";
 
-/// The prefixes of the settings that are an S3 key, a named token and a webhook.
+/// The prefixes of the settings that are an S3 key, a named token, a webhook and a link.
 pub const S3_KEYS: &str = "s3/";
 /// See [`S3_KEYS`].
 pub const TOKENS: &str = "token/";
 /// See [`S3_KEYS`].
 pub const HOOKS: &str = "hook/";
+/// See [`S3_KEYS`].
+pub const LINKS: &str = "link/";
 /// The prefix of the settings that publish keys.
 pub const PUBLISHED: &str = "token//published/";
 
 impl Slot {
-    /// Returns whether this is the slot of an S3 key, a named token or a webhook.
+    /// Returns whether this is the slot of an S3 key, a named token, a webhook or a link.
     pub fn is_credential(&self) -> bool {
-        let mut names = [S3_KEYS, TOKENS, HOOKS]
+        let mut names = [S3_KEYS, TOKENS, HOOKS, LINKS]
             .map(|it| self.name.strip_prefix(it))
             .into_iter()
             .flatten();

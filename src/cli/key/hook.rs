@@ -6,12 +6,26 @@ use serde_json::{Value, json};
 
 use crate::client::address;
 use crate::client::args::ClientArgs;
-use crate::client::rpc::Parsed;
+use crate::client::rpc::{Client, Parsed};
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note, table};
 use roundel_service::program::credential::Credentials;
 use roundel_service::program::hook::IssuedHook;
+
+/// A kind of secret URL.
+#[derive(Clone, Copy)]
+pub(super) struct Kind {
+    /// Its name in the API.
+    pub(super) id: &'static str,
+    /// Its name in a sentence.
+    pub(super) word: &'static str,
+}
+
+const HOOK: Kind = Kind {
+    id: "hook",
+    word: "webhook",
+};
 
 /// Arguments of `roundel key hook`.
 #[derive(Debug, clap::Args)]
@@ -64,21 +78,40 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         return list(&all, args.client.json, out);
     };
     let (text, result) = if args.remove {
-        let result = client
-            .call_as("revoke_hook", &json!({"name": name}))
-            .await?;
-        (format!("removed the webhook {}", escaped(name)), result)
+        remove(client, HOOK, name).await?
     } else {
-        let mut client = client.confidential().await?;
-        let params = definition(name, args);
-        let mut hook: Parsed<IssuedHook> = client.call_as("create_hook", &params).await?;
-        // Webhooks work without TLS, also in a private ring.
-        let host = address::for_others(&mut client).await?;
-        let url = format!("http://{host}{}", hook.typed.path);
-        hook.json["url"] = json!(url);
-        (url, hook.json)
+        create(client, HOOK, &definition(name, args)).await?
     };
     Ok(out.report(args.client.json, result, &text)?)
+}
+
+/// Creates a secret URL. Returns the URL, and the result as JSON.
+pub(super) async fn create(
+    mut client: Client,
+    kind: Kind,
+    params: &Value,
+) -> Result<(String, Value), Failure> {
+    let (mut client, method) = (client.confidential().await?, format!("create_{}", kind.id));
+    let mut issued: Parsed<IssuedHook> = client.call_as(&method, params).await?;
+    // The devices that need such a URL have no TLS.
+    let host = address::for_others(&mut client).await?;
+    let url = format!("http://{host}{}", issued.typed.path);
+    issued.json["url"] = json!(url);
+    Ok((url, issued.json))
+}
+
+/// Revokes a secret URL. Returns the message, and the result as JSON.
+pub(super) async fn remove(
+    mut client: Client,
+    kind: Kind,
+    name: &str,
+) -> Result<(String, Value), Failure> {
+    let method = format!("revoke_{}", kind.id);
+    let result = client.call_as(&method, &json!({"name": name})).await?;
+    Ok((
+        format!("removed the {} {}", kind.word, escaped(name)),
+        result,
+    ))
 }
 
 /// Returns the parameters of `create_hook`.
@@ -110,9 +143,14 @@ fn list(all: &Parsed<Credentials>, json: bool, out: &mut Out) -> Result<(), Fail
         vec![escaped(&hook.name), escaped(&action.unwrap_or_default())]
     });
     write!(out, "{}", table(&["NAME", "ACTION"], rows, out.paint))?;
-    for hook in all.typed.exposed.iter().filter(|it| it.kind == "hook") {
-        let name = escaped(&hook.name);
-        let keep = format!("roundel key exposed --keep hook/{name}");
+    note_exposed(&all.typed, HOOK, out)
+}
+
+/// Names the secret URLs that are older than a revocation.
+pub(super) fn note_exposed(all: &Credentials, kind: Kind, out: &mut Out) -> Result<(), Failure> {
+    for exposed in all.exposed.iter().filter(|it| it.kind == kind.id) {
+        let name = escaped(&exposed.name);
+        let keep = format!("roundel key exposed --keep {}/{name}", kind.id);
         writeln!(
             out,
             "{name} is older than a revocation; replace it, or run `{keep}`"

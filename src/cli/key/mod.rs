@@ -10,6 +10,7 @@ mod exposure;
 pub mod file;
 mod hook;
 pub mod join_code;
+mod link;
 pub(crate) mod login;
 mod other_ring;
 pub mod owner_code;
@@ -69,6 +70,8 @@ enum Verb {
     S3(s3::Args),
     /// Create, list or remove webhooks: URLs with which devices count, write keys or call scripts.
     Hook(hook::Args),
+    /// Create, list or remove links: URLs with which UPnP control points read or write keys.
+    Link(link::Args),
 }
 
 impl Args {
@@ -87,6 +90,7 @@ impl Args {
             Verb::Apart(args) => args.client.json,
             Verb::S3(args) => args.client.json,
             Verb::Hook(args) => args.client.json,
+            Verb::Link(args) => args.client.json,
             Verb::Private(args) => args.client.json,
             Verb::Code(args) => args.client.json,
             Verb::Enter(args) => args.client.json,
@@ -112,6 +116,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::Private(args) => return private::run(args, out).await,
         Verb::S3(args) => return s3::run(args, out).await,
         Verb::Hook(args) => return hook::run(args, out).await,
+        Verb::Link(args) => return link::run(args, out).await,
         Verb::Token(args) if args.is_named() => return token::run_named(args, out).await,
         Verb::Token(args) => return token::run(args, out),
         Verb::Exposed(args) => return exposure::run(args, out).await,

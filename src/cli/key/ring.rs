@@ -297,6 +297,7 @@ fn show_defined_before(names: &[String], out: &mut Out) -> std::io::Result<()> {
             Some("s3") => "key s3 --list",
             Some("token") => "key token --list",
             Some("hook") => "key hook --list",
+            Some("link") => "key link --list",
             Some("notify" | "expect") => "notify list",
             Some("public") => "ls",
             Some("site" | "copy") => "site",

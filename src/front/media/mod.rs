@@ -179,7 +179,7 @@ impl MediaServer<'_> {
             (Some((topic, _)), "event") if matches!(method, "SUBSCRIBE" | "UNSUBSCRIBE") => {
                 Ok(self
                     .service
-                    .subscribe(publisher, topic, request, fields)
+                    .subscribe(publisher, (topic, Default::default()), request, fields)
                     .await)
             }
             (Some(_), "event") => Ok(self.service.not_allowed("SUBSCRIBE, UNSUBSCRIBE")),

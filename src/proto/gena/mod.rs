@@ -438,6 +438,11 @@ impl Publisher {
         }
     }
 
+    /// Cancels a subscription whose subscriber has lost its rights.
+    pub fn cancel(&mut self, sid: &Sid) {
+        self.subscriptions.remove(sid);
+    }
+
     /// Cancels all subscriptions that were not made over loopback.
     pub fn cancel_remote(&mut self) {
         self.subscriptions

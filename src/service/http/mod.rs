@@ -15,6 +15,7 @@
 //! | [`streamed`] | routes the requests whose bodies are streamed |
 //! | `file`, `chunk` | files and content-addressed chunks as HTTP resources |
 //! | `webhook` | requests from devices that can only call a URL |
+//! | `link` | requests from control points that have a link |
 //! | `chord` | ring messages |
 //! | `zmq` | requests that arrive over ZeroMQ |
 //! | `health`, `metrics` | endpoints for monitoring |
@@ -28,6 +29,7 @@ pub mod file;
 pub mod guard;
 mod health;
 pub mod kv;
+mod link;
 pub mod login_probe;
 mod metrics;
 mod notation;

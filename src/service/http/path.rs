@@ -14,6 +14,8 @@ pub(super) const CHORD: &str = "/chord";
 pub(super) const CHALLENGE: &str = "/rnd1";
 /// The start of every webhook's path.
 pub(super) const HOOK: &str = "/hook/";
+/// The start of the paths of every link for a control point.
+pub(super) const LINK: &str = "/link/";
 /// The path below which files are served.
 pub(super) const FILES: &str = "/files";
 /// The path below which content-addressed chunks are served.

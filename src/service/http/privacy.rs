@@ -10,7 +10,7 @@ use crate::front::Audience;
 use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Code, Message};
 
-use super::path::{CHALLENGE, HOOK, is_page, path};
+use super::path::{CHALLENGE, HOOK, LINK, is_page, path};
 use super::proxy::{self, is_outsider};
 use crate::exchange::{Request, Transport};
 use crate::principal::{Refusal, is_confidential, is_local, refuse};
@@ -20,8 +20,8 @@ use crate::{Failure, Service};
 pub(super) const FEED: &str = "/presentation/events";
 
 /// A control point cannot present credentials.
-const UPNP_REFUSED: &str = "this ring is private, so UPnP clients on other machines cannot use it; \
-    its owner can change that under Access on the web page";
+pub(super) const UPNP_REFUSED: &str = "this ring is private, so UPnP clients on other machines \
+    cannot use it; its owner can change that under Access on the web page";
 
 impl Service {
     /// Checks a request against the rules of a private ring.
@@ -35,6 +35,7 @@ impl Service {
         match self.check_privacy(caller, is_confidential(request)) {
             Err(_) if self.is_open_to_lan(request) => Ok(()),
             Err(_) if request.target.starts_with("/service/") => refuse(401, UPNP_REFUSED),
+            Err(_) if request.target.starts_with(LINK) => refuse(401, UPNP_REFUSED),
             Err(denial) => refuse(401, denial.to_string()),
             Ok(()) => Ok(()),
         }

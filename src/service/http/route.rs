@@ -11,7 +11,7 @@ use roundel_wire::jsonrpc::{Code, Message, Query};
 use super::caller::Entry;
 use super::guard::{check_document, check_json, check_xml, without_port};
 use super::notation::Notation;
-use super::path::{CHALLENGE, CHORD, HOOK, JSON_RPC, RPC, is_file_path, is_page, kv_key};
+use super::path::{CHALLENGE, CHORD, HOOK, JSON_RPC, LINK, RPC, is_file_path, is_page, kv_key};
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::front::Audience;
 use crate::principal::KeyChanges;
@@ -138,6 +138,8 @@ impl Service {
         // Before the redirect, which few devices would follow.
         if let Some(rest) = path.strip_prefix(HOOK) {
             return Box::pin(self.handle_webhook(request, fields, rest)).await;
+        } else if let Some(rest) = path.strip_prefix(LINK) {
+            return Box::pin(super::link::handle(self, request, fields, rest)).await;
         }
         let route = self.front_ends().route(method, path);
         if let Some(redirect) = self.redirect_port_80(request, fields)
@@ -273,7 +275,7 @@ impl Service {
 
     /// Handles UPnP paths: icons, service descriptions, SOAP and GENA. Returns
     /// `None` for any other path.
-    async fn handle_upnp(
+    pub(super) async fn handle_upnp(
         &self,
         request: &Request,
         fields: &Fields,
@@ -307,7 +309,7 @@ impl Service {
             "control" => Ok(self.not_allowed("POST")),
             "event" => match method {
                 "SUBSCRIBE" | "UNSUBSCRIBE" => {
-                    Ok(self.handle_subscribe(topic, request, fields).await)
+                    Ok(self.handle_subscribe(topic, request, fields, caller).await)
                 }
                 _ => Ok(self.not_allowed("SUBSCRIBE, UNSUBSCRIBE")),
             },

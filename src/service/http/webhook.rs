@@ -33,17 +33,7 @@ impl Service {
         fields: &Fields,
         rest: &str,
     ) -> Result<Answer, Refusal> {
-        let from = request.from.ip().to_canonical();
-        let is_near = is_local(request) || (self.env().entrance.on_link)(from);
-        if super::proxy::is_forwarded(from) {
-            let reason = "webhooks are accepted through a proxy only after `set_proxy_trust`; use \
-                          /kv with a token";
-            return refuse(403, reason);
-        } else if !is_near || request.transport != Transport::Tcp {
-            let reason = "webhooks are accepted only over TCP from this board's LAN; from \
-                          elsewhere, use /kv with a token";
-            return refuse(403, reason);
-        }
+        check_lan(self, request, "webhooks")?;
         if !matches!(request.method.as_str(), "GET" | "POST") {
             return Ok(self.not_allowed("GET, POST"));
         }
@@ -64,7 +54,7 @@ impl Service {
             return refuse(413, reason);
         }
         check_encoding(fields)?;
-        let context = CallContext::of_client(Caller::Token(Scope::Write), from);
+        let context = CallContext::of_client(Caller::Token(Scope::Write), request.from.ip());
         let run = async {
             let (name, value) = (form::decode(name)?, value_of(request, fields)?);
             self.deliver(&hook.target, &name, value, &context).await
@@ -137,6 +127,23 @@ impl Service {
             ..failure
         })
     }
+}
+
+/// Checks that a request with a secret URL comes from the LAN. `kind` names such URLs.
+pub(super) fn check_lan(service: &Service, request: &Request, kind: &str) -> Result<(), Refusal> {
+    let from = request.from.ip().to_canonical();
+    let is_near = is_local(request) || (service.env().entrance.on_link)(from);
+    let rule = if super::proxy::is_forwarded(from) {
+        "through a proxy only after `set_proxy_trust`;"
+    } else if !is_near || request.transport != Transport::Tcp {
+        "only over TCP from this board's LAN; from elsewhere,"
+    } else {
+        return Ok(());
+    };
+    refuse(
+        403,
+        format!("{kind} are accepted {rule} use /kv with a token"),
+    )
 }
 
 /// Returns the value of a request: its parameter `value`, its body, an object of its parameters, or

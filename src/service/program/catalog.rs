@@ -19,6 +19,7 @@ use roundel_base::program::{Kind, Namespace, On, Program, Split};
 use roundel_proto::schedule::zone;
 use roundel_script::Realm;
 
+use super::link::Link;
 use crate::method::result::is_default;
 use crate::setting::{PublishedPrefix, Setting, Table};
 
@@ -342,6 +343,8 @@ pub(super) struct Catalog {
     pub(super) share_salt: Option<String>,
     /// The webhooks, by the hash of their secret.
     pub(super) hooks: BTreeMap<Id, Arc<Hook>>,
+    /// The links for control points, by the hash of their secret.
+    pub(super) links: BTreeMap<Id, Arc<Link>>,
     /// The S3 keys, by their access key.
     pub(super) s3_keys: BTreeMap<String, S3Key>,
     pub(super) public_buckets: BTreeSet<BucketName>,
@@ -403,6 +406,8 @@ impl Catalog {
                 Kind::Hook => {
                     let hook = read(text).map(|it: Hook| (it.digest, Arc::new(it)));
                     catalog.hooks.extend(hook);
+                    let link = Link::read(slot, definition);
+                    (catalog.links).extend(link.map(|it| (it.digest, Arc::new(it))));
                 }
                 Kind::Label | Kind::Site | Kind::SiteBoards | Kind::Copy | Kind::Council => {}
                 Kind::S3Key => catalog.s3_keys.extend(read(text).and_then(S3Key::entry)),

@@ -25,6 +25,7 @@ use super::Reach;
 use super::catalog::{LIMITED, ListedToken, ShareSalt};
 use super::exposure::ExposedSecret;
 use super::hook::{self, HookView};
+use super::link::{self, LinkView};
 use super::method::{OfName, revoke};
 use crate::context::CallContext;
 use crate::method::key::Switch;
@@ -46,7 +47,7 @@ methods! {
     end_shares: Admin, Ring, ChangesUnlessDry, Plain;
     /// Gives forwarded requests the rights of their proxy's address, or takes those away.
     set_proxy_trust: Admin, Ring, Changes, Plain;
-    /// Lists tokens, webhooks with their use on this board, and all that a revocation exposed.
+    /// Lists tokens, webhooks, links, and all that a revocation exposed.
     get_credentials: Admin, Ring, Reads, Plain;
     /// Returns the text of the file cluster.key. Only over TLS or on the board itself.
     export_key: Admin, Ring, ChangesUnlessDry, Secret;
@@ -92,6 +93,7 @@ pub struct Switched {
 pub struct Credentials {
     pub exposed: Vec<ExposedSecret>,
     pub hooks: Vec<HookView>,
+    pub links: Vec<LinkView>,
     pub tokens: Vec<TokenView>,
 }
 
@@ -211,6 +213,7 @@ async fn get_credentials(service: &Service, (): (), _: &CallContext) -> Outcome<
     Ok(Credentials {
         exposed,
         hooks: hook::list(service),
+        links: link::list(service),
         tokens: tokens.collect(),
     })
 }
@@ -228,12 +231,18 @@ impl Service {
         self.catalog()?.tokens.get(&id).cloned()
     }
 
-    /// Returns what a caller may reach, if its token is limited.
+    /// Returns what a caller may reach, if it has a limited token or a link.
     pub fn reach(&self, caller: Caller) -> Option<Arc<Reach>> {
-        match caller {
-            Caller::Limited(_, id) => Some(self.listed_token(id).flatten().unwrap_or_default()),
-            _ => None,
-        }
+        let Caller::Limited(_, id) = caller else {
+            return None;
+        };
+        let of_link = || Some(self.scripts().link_of(caller)?.reach.clone());
+        Some(
+            self.listed_token(id)
+                .flatten()
+                .or_else(of_link)
+                .unwrap_or_default(),
+        )
     }
 
     /// Returns the author for a caller, which may have a named token with this id.
@@ -276,7 +285,7 @@ impl Service {
         self.catalog()?.share_salt.clone()
     }
 
-    /// Stores the definition of a token, a webhook or an S3 key. An existing one is never replaced,
+    /// Stores the definition of a credential. An existing one is never replaced,
     /// because that would silently lock its users out.
     pub(super) async fn add_credential<T: Setting>(
         &self,

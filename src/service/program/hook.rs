@@ -41,10 +41,10 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of requests that a webhook accepts at once.
 const BURST_MAX: u32 = 20;
 
-/// The use of each webhook on this board, by the hash of its secret.
+/// The use of each webhook and link on this board, by the hash of its secret.
 pub(super) type Usages = BTreeMap<Id, Usage>;
 
-/// The requests that this board has accepted for one webhook.
+/// The requests that this board has accepted for one webhook or link.
 #[derive(Debug)]
 pub(super) struct Usage {
     count: u64,
@@ -67,18 +67,32 @@ impl Scripts<'_> {
 
     /// Counts a request. Returns `false` if it exceeds the webhook's rate.
     pub(crate) fn admit_hook_request(&self, hook: &Hook) -> bool {
+        self.admit_request(hook.digest, TokenBucket::new(BURST_MAX, REQUEST_INTERVAL))
+    }
+
+    /// Returns the number of requests for a secret, and the seconds since the last one.
+    pub(super) fn usage(&self, digest: &Id) -> (u64, Option<u64>) {
+        let (now, usages) = (self.service.now().time, lock(&self.state.hook_usages));
+        let usage = usages.get(digest);
+        usage.map_or((0, None), |it| {
+            (it.count, Some(now.since(it.last).as_secs()))
+        })
+    }
+
+    /// Counts a request for the secret with this digest, unless it exceeds `rate`.
+    pub(super) fn admit_request(&self, digest: Id, rate: TokenBucket) -> bool {
         let (now, catalog) = (
             self.service.now().time,
             self.service.catalog().unwrap_or_default(),
         );
         let mut usages = lock(&self.state.hook_usages);
-        if !usages.contains_key(&hook.digest) {
-            usages.retain(|digest, _| catalog.hooks.contains_key(digest));
+        if !usages.contains_key(&digest) {
+            usages.retain(|it, _| catalog.hooks.contains_key(it) || catalog.links.contains_key(it));
         }
-        let usage = usages.entry(hook.digest).or_insert(Usage {
+        let usage = usages.entry(digest).or_insert(Usage {
             count: 0,
             last: now,
-            rate: TokenBucket::new(BURST_MAX, REQUEST_INTERVAL),
+            rate,
         });
         let is_admitted = usage.rate.take(now);
         if is_admitted {
@@ -112,7 +126,7 @@ params! {
     }
 }
 
-/// The result of `create_hook`.
+/// The result of `create_hook` and `create_link`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct IssuedHook {
     pub name: String,
@@ -148,7 +162,7 @@ async fn create_hook(
     }
     let secret = match params.secret {
         Some(secret) => check_chosen_secret(service, secret)?,
-        None => URL_SAFE_NO_PAD.encode(&service.random_secret()[..SECRET_BYTES]),
+        None => new_secret(service),
     };
     let hook = Hook {
         name: name.clone(),
@@ -162,22 +176,26 @@ async fn create_hook(
     })
 }
 
+/// Returns a secret for a URL.
+pub(super) fn new_secret(service: &Service) -> String {
+    URL_SAFE_NO_PAD.encode(&service.random_secret()[..SECRET_BYTES])
+}
+
 async fn revoke_hook(service: &Service, params: OfName, context: &CallContext) -> Outcome<Named> {
     revoke::<Hook>(service, &params.name, context).await
 }
 
 /// Lists the webhooks, with their use on this board.
 pub(super) fn list(service: &Service) -> Vec<HookView> {
-    let (now, catalog) = (service.now().time, service.catalog().unwrap_or_default());
-    let usages = lock(&service.scripts().state.hook_usages);
+    let catalog = service.catalog().unwrap_or_default();
     let mut hooks: Vec<_> = catalog.hooks.values().collect();
     hooks.sort_by_key(|hook| &hook.name);
     let rows = hooks.into_iter().map(|hook| {
-        let usage = usages.get(&hook.digest);
+        let (uses, last_used_ago_s) = service.scripts().usage(&hook.digest);
         let mut row = HookView {
-            last_used_ago_s: usage.map(|usage| now.since(usage.last).as_secs()),
+            last_used_ago_s,
             name: hook.name.to_string(),
-            uses: usage.map_or(0, |usage| usage.count),
+            uses,
             ..HookView::default()
         };
         match &hook.target {

@@ -426,7 +426,7 @@ fn compare(
     (report, changes)
 }
 
-/// Removes a token or a webhook.
+/// Removes a token, a webhook or a link.
 pub(super) async fn revoke<T: Setting>(
     service: &Service,
     name: &str,

@@ -10,8 +10,8 @@
 //! definitions, `catalog` parses the stored ones, and `reconcile` combines the two. A run's rights
 //! are fixed when it starts (`run`). `device` gives scripts access to home devices. `expression`
 //! evaluates `cond` and the parameters of routes. `unresolved` finds references to undefined names.
-//! `dry_run` simulates a built-in method. `credential`, `hook` and `label` keep tokens, webhooks
-//! and the labels of boards in the program too, and so do `s3_key`, `certificate` and `bucket`.
+//! `dry_run` simulates a built-in method. `credential` keeps tokens in the program too, and `hook`,
+//! `link`, `label`, `s3_key`, `certificate` and `bucket` do the same for their settings.
 //! `secret` lists the secrets, and `exposure` finds those that are older than a revocation.
 
 mod alert;
@@ -36,6 +36,7 @@ pub mod hook;
 mod host;
 pub mod job;
 pub mod label;
+pub mod link;
 pub mod log;
 pub mod method;
 mod name;

@@ -10,6 +10,7 @@ use roundel_base::program::{Kind, Program, Slot};
 use super::catalog::{Device, Hook, StoredS3Key, read};
 use super::define::slot;
 use super::device::url_secrets;
+use super::link::Link;
 use crate::Service;
 use crate::certificate::Stored;
 use crate::setting::Setting;
@@ -63,6 +64,9 @@ pub(super) fn list(service: &Service, program: &Program, password: Option<String
             // A board has only the hash, but whoever had its cluster key could create a webhook.
             let values = [hook.digest.as_bytes()];
             all.push(Secret::new((SecretKind::Hook, &hook.name), slot, values));
+        } else if let Some(link) = Link::read(slot, definition) {
+            let values = [link.digest.as_bytes()];
+            all.push(Secret::new((SecretKind::Link, &link.name), slot, values));
         } else if Stored::read(slot, definition).is_some() {
             // A renewed certificate may have the same key.
             let chain = service.imported_certificate().current();

@@ -43,6 +43,7 @@ impl Table {
     const KEY_HISTORIES: Table = Table(Kind::Token, reading::RULES);
     pub(crate) const KEY_PURGES: Table = Table(Kind::Token, reading::PURGES);
     pub(crate) const HOOKS: Table = Table(Kind::Hook, program::HOOKS);
+    pub(crate) const LINKS: Table = Table(Kind::Hook, program::LINKS);
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
     pub(crate) const LABELS: Table = Table(Kind::Label, "label/");

@@ -2,8 +2,8 @@
 //!
 //! Arguments are validated against the service's state variables before the method sees them. The
 //! method then runs like a JSON-RPC request for this board, with the same access checks. SOAP has
-//! no credentials, so an action that changes something runs only if the configuration has
-//! `soap_writes = true`.
+//! no credentials, so an action that changes something runs only through a link, or if the
+//! configuration has `soap_writes = true`.
 //!
 //! Source: UDA 2.0 §3.2, table 3-3 (error codes).
 
@@ -17,6 +17,7 @@ use roundel_wire::soap::{self, Call, SoapError};
 use roundel_wire::xml::XmlError;
 
 use super::device::{self, Action, Kind, Out, Source, Variable};
+use crate::context::CallContext;
 use crate::exchange::{Answer, Fields, Request};
 use crate::method::Outcome;
 use crate::principal::{Refusal, refuse};
@@ -98,9 +99,10 @@ impl Service {
             }
             Err(error) => return self.refuse_envelope(error),
         };
-        Ok(match self.run_action(service, &call, caller).await {
+        let context = CallContext::of_client(caller, request.from.ip());
+        Ok(match self.run_action(service, &call, &context).await {
             Ok(text) => self.soap_answer(200, text),
-            Err(error) => self.soap_fault(&error),
+            Err(error) => self.soap_fault(&self.explain_link(error, caller)),
         })
     }
 
@@ -120,7 +122,7 @@ impl Service {
         &self,
         service: &'static device::Service,
         call: &Call,
-        caller: Caller,
+        context: &CallContext,
     ) -> Result<String, UpnpError> {
         let action = match matches_service(service, &call.service) {
             true => service.action(&call.action),
@@ -141,8 +143,8 @@ impl Service {
         let document = to_rpc_request(service, action, &call.arguments)?;
         let outcome = match Message::parse(document.as_bytes()) {
             Ok(Message::Single(Ok(request))) => {
-                self.check_rights(&request, caller)?;
-                self.rpc().run_here(&request, &caller.into()).await
+                self.check_rights(&request, context.caller)?;
+                self.rpc().run_here(&request, context).await
             }
             // Only the nesting depth has not been validated yet.
             _ => {
@@ -166,6 +168,8 @@ impl Service {
         let needed = callee.map_or(Scope::Read, |callee| callee.scope());
         let reason = match caller {
             _ if needed == Scope::Read => return Ok(()),
+            // The owner has given the link its scope, which the method checks.
+            Caller::Limited(..) => return Ok(()),
             _ if needed <= self.granted_scope(caller) && self.env().entrance.soap_writes => {
                 return Ok(());
             }
@@ -180,7 +184,7 @@ impl Service {
             }
             Caller::Stranger { .. } if self.keys().access.has_owner() => {
                 "in a ring with an owner, a UPnP client on another machine can only read; to \
-                 write, create a webhook under Access on the web page, and request its URL"
+                 write, create a link for it under Access on the web page, and give it that URL"
             }
             Caller::Stranger { .. } => {
                 "only clients on this board's LAN may write; connect from there"
@@ -193,6 +197,21 @@ impl Service {
             _ => return Ok(()),
         };
         refused(code::NOT_AUTHORIZED, reason)
+    }
+
+    /// Replaces the reason for a refusal, which speaks of tokens, if the caller has a link.
+    fn explain_link(&self, mut error: UpnpError, caller: Caller) -> UpnpError {
+        if error.code == code::NOT_AUTHORIZED
+            && let Some(link) = self.scripts().link_of(caller)
+        {
+            error.reason = format!(
+                "this link has the scope '{}' for the keys that begin with {:?}; use such a Key or \
+                 Prefix, or create another link under Access on the web page",
+                self.granted_scope(caller),
+                link.prefix()
+            );
+        }
+        error
     }
 
     pub fn soap_answer(&self, status: u16, text: String) -> Answer {

@@ -6,3 +6,5 @@
 pub mod control;
 pub mod device;
 mod subscribe;
+
+pub use subscribe::Subscriber;

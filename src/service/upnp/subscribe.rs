@@ -2,11 +2,22 @@
 //!
 //! The subscriptions themselves live in `proto/gena`. Source: UDA 2.0 §4.1.
 
+use std::sync::Arc;
+
+use roundel_base::access::Caller;
 use roundel_proto::gena::{Refused, SubscribeRequest, Topic};
 use roundel_wire::gena::{self, GenaError};
 
 use crate::exchange::{Answer, Fields, Request};
+use crate::stream::Grant;
 use crate::{Publisher, Service};
+
+/// What the publisher needs to know of a new subscriber, besides its request.
+#[derive(Default)]
+pub struct Subscriber {
+    /// The subscription ends with this right, which is checked before each event.
+    pub grant: Option<Grant>,
+}
 
 impl Service {
     /// Handles SUBSCRIBE and UNSUBSCRIBE at a service's event URL.
@@ -15,13 +26,23 @@ impl Service {
         topic: Topic,
         request: &Request,
         fields: &Fields,
+        caller: Caller,
     ) -> Answer {
         if self.is_private() && !request.from.ip().to_canonical().is_loopback() {
             let reason = "this ring is private, and UPnP events travel in clear text; read \
                           /presentation/events over https:// instead";
             return self.refuse_with(403, reason);
         }
-        self.subscribe(&self.env().publisher, topic, request, fields)
+        // The subscription outlives this request, and so its ticket.
+        let service = Service {
+            ticket: None,
+            ..self.clone()
+        };
+        let has_link = move || !service.is_private() && service.scripts().link_of(caller).is_some();
+        let subscriber = Subscriber {
+            grant: matches!(caller, Caller::Limited(..)).then(|| Arc::new(has_link) as Grant),
+        };
+        self.subscribe(&self.env().publisher, (topic, subscriber), request, fields)
             .await
     }
 
@@ -29,7 +50,7 @@ impl Service {
     pub async fn subscribe(
         &self,
         publisher: &Publisher,
-        topic: Topic,
+        (topic, subscriber): (Topic, Subscriber),
         request: &Request,
         fields: &Fields,
     ) -> Answer {
@@ -53,7 +74,7 @@ impl Service {
             from: request.from,
             request: parsed,
         };
-        match publisher(subscription).await {
+        match publisher(subscription, subscriber).await {
             Ok(_) if cancels => Answer::silent(200),
             Ok(granted) => Answer::silent(200)
                 .with("Server", &self.env().server)

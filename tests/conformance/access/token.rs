@@ -54,9 +54,10 @@ async fn a_starting_board_calls_no_token_revoked_and_no_webhook_unknown() {
     let requests = [
         with_token(&token, &get(1, "a")),
         request("GET", "/hook/a", &[], ""),
+        request("GET", "/link/a/description.xml", &[], ""),
     ]
     .map(from_local);
-    for statuses in [[401, 404], [503, 503]] {
+    for statuses in [[401, 404, 404], [503; 3]] {
         for (request, status) in requests.iter().zip(statuses) {
             assert_eq!(harness.handle(request).await.status, status);
         }

@@ -235,8 +235,8 @@ async fn soap_refusal_names_a_step_that_the_user_of_a_control_point_can_take() {
     let (put, leave) = (("Bucket", "Put", put), ("Ring", "Leave", "<Mode></Mode>"));
     for (access, soap_writes, (service, action, arguments), step) in [
         (Access::Provisional, false, put, "soap_writes = true"),
-        (Access::Keyed, false, put, "webhook"),
-        (Access::Keyed, true, put, "webhook"),
+        (Access::Keyed, false, put, "create a link"),
+        (Access::Keyed, true, put, "create a link"),
         (Access::Open, false, leave, "`sudo roundel leave`"),
         (Access::Open, true, leave, "`sudo roundel leave`"),
     ] {

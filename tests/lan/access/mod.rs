@@ -104,11 +104,12 @@ const NEEDS: [(Scope, &str); 3] = [
          get_authority drop_old_certificates \
          retire_board set_failover set_certificate get_certificate remove_certificate \
          get_backups retire_backup confirm_sheet keep_credential set_published \
-         set_key_history purge_key_history",
+         set_key_history purge_key_history \
+         create_link revoke_link",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
-const SECRET: [&str; 13] = [
+const SECRET: [&str; 14] = [
     "set_certificate",
     "add_notification",
     "make_join_code",
@@ -116,6 +117,7 @@ const SECRET: [&str; 13] = [
     "export_program",
     "create_token",
     "create_hook",
+    "create_link",
     "export_key",
     "make_s3_key",
     "invite_site",
@@ -454,6 +456,18 @@ fn compare(
     (needs.len() + DOCUMENTS.len() + KEY_ROUTES.len() + 3, wrong)
 }
 
+/// A link is its own credential, over TCP and unless the ring is private.
+fn compare_link(
+    caller: &mut Caller<'_>,
+    cell: &str,
+    link: &Value,
+    is_private: bool,
+) -> Option<String> {
+    let (status, _) = caller.request("GET", link["path"].as_str().expect("a path"), "");
+    let is_served = cell != "-" && caller.route.transport != Transport::Udp && !is_private;
+    ((status == 200) != is_served).then(|| format!("{status} for a link"))
+}
+
 #[test]
 fn access_matches_table_for_every_caller_and_route() {
     let needs = NEEDS.iter().flat_map(|(scope, names)| {
@@ -472,6 +486,8 @@ fn access_matches_table_for_every_caller_and_route() {
     let port = nodes[0].endpoint().port();
     let cookies = claim_ring(&lab, &nodes[1], SocketAddr::from(([127, 0, 0, 1], port)));
     let routes = routes(&lab, port);
+    let link = json!({"name": "a", "scope": "read", "prefix": "a/"});
+    let link = nodes[0].call("create_link", link).expect("a link");
     let files = Files::create(&nodes[0]);
     for (from, route) in routes
         .iter()
@@ -500,6 +516,7 @@ fn access_matches_table_for_every_caller_and_route() {
             }
             let (checked, mut differs) = compare(&mut caller, grants[route.column], &needs);
             differs.extend(files.compare(&mut caller, grants[route.column], on));
+            differs.extend(compare_link(&mut caller, grants[route.column], &link, on));
             differs.extend(delta::compare(&mut caller, grants[route.column]));
             cells += checked;
             let place = format!("private {on}: {name} by {} at {}", route.column, route.to);

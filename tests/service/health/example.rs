@@ -223,6 +223,7 @@ fn software() -> Vec<Problem> {
         exposed(SecretKind::S3Key, &["laptop-48213", "rclone"]),
         exposed(SecretKind::Target, &["ntfy"]),
         exposed(SecretKind::Hook, &["doorbell", "shed"]),
+        exposed(SecretKind::Link, &["panel"]),
         exposed(SecretKind::Device, &["heating"]),
         exposed(SecretKind::Site, &["aunt"]),
         exposed(SecretKind::Certificate, &[""]),

@@ -102,6 +102,26 @@ fn value_stays_exposed_wherever_it_is_set_again() {
 }
 
 #[test]
+fn link_outlives_a_rotation_and_is_exposed_by_a_revocation() {
+    let link = Kind {
+        kind: "link",
+        code: "links_exposed",
+        methods: ["create_link", "revoke_link"],
+        params: |_| json!({"scope": "read", "prefix": "lamp/"}),
+    };
+    in_ring(3, async || {
+        link.set("panel", "").await;
+        call("rotate_key", json!({})).await;
+        link.assert_exposed(&[]).await;
+        steal_a_board().await;
+        link.assert_exposed(&["panel"]).await;
+        call("keep_credential", json!({"secret": "link/panel"})).await;
+        link.assert_exposed(&[]).await;
+        link.remove("panel").await;
+    });
+}
+
+#[test]
 fn first_change_after_a_revocation_may_set_the_same_value() {
     in_ring(2, async || {
         SECOND_BOARD.kill();

@@ -16,6 +16,8 @@ pub enum SecretKind {
     /// The URL of a notification target.
     Target,
     Hook,
+    /// A link for a control point.
+    Link,
     /// The password, headers or URL with which scripts use a device.
     Device,
     /// The pairing with a site.
@@ -54,6 +56,7 @@ impl SecretKind {
             SecretKind::S3Key => "s3",
             SecretKind::Target => "target",
             SecretKind::Hook => "hook",
+            SecretKind::Link => "link",
             SecretKind::Device => "device",
             SecretKind::Site => "site",
             SecretKind::Certificate => "certificate",
@@ -74,6 +77,7 @@ impl SecretKind {
             SecretKind::S3Key => ("keys_exposed", "exposed keys"),
             SecretKind::Target => ("target_exposed", "exposed target"),
             SecretKind::Hook => ("hooks_exposed", "exposed hooks"),
+            SecretKind::Link => ("links_exposed", "exposed links"),
             SecretKind::Device => ("devices_exposed", "exposed devices"),
             SecretKind::Site => ("sites_exposed", "exposed sites"),
             SecretKind::Certificate => ("certificate_exposed", "exposed certificate"),
@@ -111,6 +115,14 @@ impl SecretKind {
                 format!(
                     "That concerns {names}. Revoke any that you have not created. For the others, \
                      enter the new URL in the device, and revoke the old one."
+                ),
+            ),
+            SecretKind::Link => (
+                format!("may have {}", counted(count, "UPnP link")),
+                "Replace or revoke each link that is marked under Access",
+                format!(
+                    "That concerns {names}. Revoke any that you have not created. For the others, \
+                     enter the new URL in the control point, and revoke the old one."
                 ),
             ),
             SecretKind::Device => (

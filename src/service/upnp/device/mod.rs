@@ -12,9 +12,10 @@ mod table;
 use bytes::Bytes;
 
 use crate::health::Evented;
+use crate::program::link::Link;
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
-use roundel_wire::description::{self, Description, Icon};
+use roundel_wire::description::{self, Description, Device, Icon};
 use roundel_wire::scpd::{self, DataType, Direction, Scpd};
 use roundel_wire::ssdp::ConfigId;
 
@@ -172,14 +173,15 @@ impl Service {
         self.variables.iter().filter(|v| v.event.is_some())
     }
 
-    fn description_entry(&self) -> description::Service {
+    /// Returns the entry in the description of a device whose paths begin with `root`.
+    fn description_entry(&self, root: &str) -> description::Service {
         let (domain, name, path) = (self.domain, self.name, self.path);
         description::Service {
             service_type: ssdp_client::URN::Service(domain.into(), name.into(), self.version),
             service_id: format!("urn:{domain}:serviceId:{name}"),
-            scpd_path: format!("/service/{path}/description.xml"),
-            control_path: format!("/service/{path}/control"),
-            event_path: format!("/service/{path}/event"),
+            scpd_path: format!("{root}/service/{path}/description.xml"),
+            control_path: format!("{root}/service/{path}/control"),
+            event_path: format!("{root}/service/{path}/event"),
         }
     }
 
@@ -223,7 +225,8 @@ pub fn describe(node: &Id, name: &Name) -> Description {
     let mut description = Description::of_board(node, name);
     let of = |owner| {
         let own = SERVICES.iter().filter(move |s| s.owner == owner);
-        own.map(Service::description_entry).collect::<Vec<_>>()
+        own.map(|service| service.description_entry(""))
+            .collect::<Vec<_>>()
     };
     description.device.services = of(Owner::RingNode);
     for round in &mut description.device.devices {
@@ -235,6 +238,23 @@ pub fn describe(node: &Id, name: &Name) -> Description {
         documents.collect::<Vec<_>>().concat()
     });
     description
+}
+
+/// Returns the description of a link's device, whose paths begin with `root`.
+pub(crate) fn describe_link(link: &Link, root: &str, config_id: ConfigId) -> Description {
+    let device = Device {
+        device_type: ssdp_client::URN::device("roundel-org", "BucketLink", 1),
+        friendly_name: format!("roundel keys ({:.45})", link.name),
+        model_description: "Keys of a replicated store".to_owned(),
+        model_name: "roundel".to_owned(),
+        model_number: env!("CARGO_PKG_VERSION").to_owned(),
+        udn: link.digest.udn(false),
+        icons: icons(),
+        services: vec![table::BUCKET.description_entry(root)],
+        devices: Vec::new(),
+        presentation_path: None,
+    };
+    Description { config_id, device }
 }
 
 /// Returns the icons for a device description.

@@ -2,8 +2,8 @@
 //!
 //! The descriptions, the SOAP handling and the manual's table all come from here, so their
 //! behaviour and errors cannot drift apart. Lists are JSON in a string, because strict clients
-//! cannot read CSV lists or vendor types. SOAP carries no credentials, so it is read-only unless
-//! `soap_writes` is set.
+//! cannot read CSV lists or vendor types. SOAP carries no credentials, so it is read-only without
+//! a link or `soap_writes`.
 
 use roundel_base::call::{NodeState, Overview};
 use roundel_base::id::Id;
@@ -179,7 +179,7 @@ const fn lookup(name: &'static str, method: &'static str) -> Action {
 
 const CONSISTENCY: &str = "A_ARG_TYPE_Consistency";
 
-const BUCKET: Service = Service {
+pub(super) const BUCKET: Service = Service {
     owner: Owner::RingNode,
     domain: "roundel-org",
     name: "Bucket",

@@ -1,4 +1,4 @@
-// The Access view: tokens, S3 keys, webhooks and the cluster key, each with a command to copy.
+// The Access view: tokens, S3 keys, webhooks, links and the cluster key, each with a command to copy.
 
 import { Failure, call, poll } from './wire.js';
 import { ago, keyText, make, moment } from './word.js';
@@ -17,6 +17,7 @@ import * as run from './run.js';
 /**
  * @typedef {{name: string, scope: string, expires: ?number, valid: boolean, replaced?: boolean, prefix?: ?string, bucket?: ?string}} Token
  * @typedef {{name: string, key?: string, prefix?: string, count?: string, method?: string}} Hook
+ * @typedef {{name: string, scope: string, prefix: string}} Link
  * @typedef {{access_key: string, name: ?string, scope: string, bucket: ?string, exposed?: boolean, refused?: ?string}} S3Key
  */
 
@@ -41,6 +42,7 @@ export function start() {
     'End all', () => call('end_shares', {}));
   byId('authority-get').onclick = () => authority.show(host()).catch((error) => report('access-fault', error));
   byId('hook-new').onclick = () => newHook();
+  byId('link-new').onclick = () => newLink();
   byId('key-download').onclick = () => ask('Download the cluster key?', [
     'Whoever has this file can administer the ring and add boards to it. Keep it with your backups.',
   ], 'Download', async () => download('cluster.key', new Blob([(await call('export_key')).key])));
@@ -64,11 +66,10 @@ export async function load() {
   if (!owner.rules()) return;
   try {
     const answers = await run.callEach('get_credentials', {});
-    const { tokens, hooks, exposed = [] } = (answers.find((it) => it.dest === id) ?? answers[0]).result;
-    /** @type {any[]} Each board knows only the requests that it has received. */
-    const uses = answers.flatMap((it) => it.result.hooks).filter((it) => it.uses > 0);
-    listTokens(tokens);
-    listHooks(hooks, uses, exposed.map((/** @type {any} */ it) => it.secret));
+    const results = [answers.find((it) => it.dest === id) ?? answers[0], ...answers].map((it) => it.result);
+    listTokens(results[0].tokens);
+    listUrls('hook', results, effectOf, newHook);
+    listUrls('link', results, rightsOf, newLink);
     const lists = await run.callEach('list_s3_keys', {});
     listS3Keys((lists.find((it) => it.dest === id) ?? lists[0]).result.keys, lists.flatMap((it) => it.result.keys));
     report('access-fault', '');
@@ -79,7 +80,7 @@ export async function load() {
 }
 
 /**
- * @param {string} kind `token`, `s3` or `hook`.
+ * @param {string} kind `token`, `s3`, `hook` or `link`.
  * @param {string[][]} rows The name, then details.
  * @param {(at: number, name: string) => HTMLElement[]} buttons Those of a row.
  */
@@ -125,17 +126,25 @@ function listTokens(tokens) {
 /** @type {(hook: Hook) => string} */
 const effectOf = ({ method, count, key, prefix }) => (method ? `Runs ${method}` : count ? `Counts in ${keyText(count, 60)}` : `Writes ${keyText(key ?? `${prefix}…`, 60)}`);
 
+/** @type {(link: Link) => string} */
+const rightsOf = ({ scope, prefix }) => `${scopeText(scope)} · keys ${keyText(prefix, 60)}…`;
+
 /**
- * @param {Hook[]} hooks
- * @param {any[]} uses
- * @param {string[]} exposed The ids of the secrets that are older than a revocation.
+ * Lists the webhooks or the links.
+ * @template {{name: string}} Item
+ * @param {string} kind `hook` or `link`.
+ * @param {any[]} results Those of `get_credentials`, this board's first. Each board knows only the requests that it has received.
+ * @param {(item: Item) => string} describe
+ * @param {(old: Item) => unknown} replace
  */
-function listHooks(hooks, uses, exposed) {
+function listUrls(kind, results, describe, replace) {
+  /** @type {any[][]} A board of the last release lists no links. */
+  const lists = results.map((it) => it[`${kind}s`] ?? []);
   /** @type {(name: string) => boolean} */
-  const isExposed = (name) => exposed.includes(`hook/${name}`);
-  const rows = hooks.map((it) => [it.name, ...isExposed(it.name) ? [EXPOSED] : [], effectOf(it), lastUse(uses.filter((use) => use.name === it.name))]);
-  list('hook', rows, (at, name) => [...isExposed(name) ? [replaceButton(name, () => newHook(hooks[at])), keepButton(`hook/${name}`, name)] : [],
-    revokeButton(name, () => call('revoke_hook', { name }))]);
+  const isExposed = (name) => (results[0].exposed ?? []).some((/** @type {any} */ it) => it.secret === `${kind}/${name}`);
+  const rows = lists[0].map((it) => [it.name, ...isExposed(it.name) ? [EXPOSED] : [], describe(it), lastUse(lists.flat().filter((use) => use.name === it.name))]);
+  list(kind, rows, (at, name) => [...isExposed(name) ? [replaceButton(name, () => replace(lists[0][at])), keepButton(`${kind}/${name}`, name)] : [],
+    revokeButton(name, () => call(`revoke_${kind}`, { name }))]);
 }
 
 /**
@@ -377,6 +386,23 @@ async function newHook(old) {
         .then(() => [], (error) => [make('p', { class: 'fault' }, `The webhook cannot count yet. ${error.message}`)]);
       reveal(`Webhook ${name}`, [...warnings, 'Copy this URL into the device now. It is not shown again.', copyable(url),
         'To try it:', copyable(`curl "${url}${example}"`),
+        ...lastStep(old), failover.advice()]);
+      load();
+    },
+  });
+}
+
+/** @param {Link} [old] The link whose rights the new one gets. */
+function newLink(old) {
+  edit({
+    title: old ? `Replace ${old.name}` : 'New UPnP link',
+    word: 'Create',
+    fields: old ? [{ ...NAME, value: nextName(old.name), hint: `It has the same rights: ${rightsOf(old)}.` }]
+      : [NAME, { name: 'scope', label: 'Allowed to', options: SCOPES.slice(0, 2) }, { name: 'prefix', label: 'Prefix', hint: 'For example `lamp/`.' }],
+    async submit(values) {
+      const { scope, prefix } = old ?? values;
+      const { name, path } = await call('create_link', { name: values.name, scope, prefix });
+      reveal(`UPnP link ${name}`, ['Give the control point this description URL now. It is not shown again.', copyable(`http://${host()}${path}`),
         ...lastStep(old), failover.advice()]);
       load();
     },

@@ -116,6 +116,7 @@ const REPLACEMENTS = {
   s3: [show('access'), show('backups')],
   target: [show('settings')],
   hook: [show('access')],
+  link: [show('access')],
   device: [show('automations')],
   site: [show('sites')],
   certificate: [confirmed('Remove the certificate', 'Programs that use its names stop working.', () => call('remove_certificate', {}))],
