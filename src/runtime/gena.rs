@@ -4,7 +4,8 @@
 //! subscribers the task only waits for requests: it sets no timer and does not query the board.
 //! With a subscriber it queries the board after a change, at most as often as a variable may be
 //! evented. Each event is delivered by its own task, one at a time per subscription, which is
-//! aborted when the subscription ends. The driver ends with the service. Source: UDA 2.0 §4.
+//! aborted when the subscription ends. The same holds for the task that waits for a subscriber's
+//! next `LastChange`. The driver ends with the service. Source: UDA 2.0 §4.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::Method;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::client::Connection;
@@ -23,7 +24,7 @@ use roundel_base::time::Time;
 use roundel_proto::gena::{Granted, Notify, Outcome, Publisher, Refused, SubscribeRequest};
 use roundel_script::BoxFuture;
 use roundel_service::health::Evented;
-use roundel_service::upnp::{Subscriber, device};
+use roundel_service::upnp::{LastChange, Subscriber, device};
 use roundel_service::{self as service};
 use roundel_wire::gena::Sid;
 
@@ -98,6 +99,7 @@ fn spawn(
         outcomes,
         publisher,
         subscribers: BTreeMap::new(),
+        followers: JoinSet::new(),
         deliveries: BTreeMap::new(),
         start: Instant::now(),
         refresh_at: None,
@@ -122,7 +124,9 @@ struct Task {
     done: mpsc::UnboundedSender<(Sid, u32, Outcome)>,
     outcomes: mpsc::UnboundedReceiver<(Sid, u32, Outcome)>,
     publisher: Publisher,
-    subscribers: BTreeMap<Sid, Subscriber>,
+    /// Each with the task that has borrowed its `last_change` most recently.
+    subscribers: BTreeMap<Sid, (Subscriber, Option<AbortHandle>)>,
+    followers: JoinSet<(Sid, String, LastChange)>,
     /// Deliveries in flight, by subscription.
     deliveries: BTreeMap<Sid, AbortHandle>,
     start: Instant,
@@ -150,6 +154,14 @@ impl Task {
                     self.deliveries.remove(&sid);
                     self.publisher.handle_delivered(&sid, seq, outcome);
                 }
+                Some(ended) = self.followers.join_next() => {
+                    if let Ok((sid, value, last_change)) = ended
+                        && let Some((subscriber, _)) = self.subscribers.get_mut(&sid)
+                    {
+                        subscriber.last_change = Some(last_change);
+                        self.publisher.handle_own_value(&sid, value);
+                    }
+                }
                 () = until(deadline) => {}
             }
             if self.refresh_at.is_some_and(|at| at <= Instant::now()) {
@@ -158,17 +170,35 @@ impl Task {
             self.publisher.handle_timeout(self.now());
             self.check_subscribers();
             self.deliver();
+            self.follow();
         }
     }
 
     /// Cancels the subscriptions whose grant has ended, and drops the state of all that have ended.
     fn check_subscribers(&mut self) {
-        self.subscribers.retain(|sid, subscriber| {
+        self.subscribers.retain(|sid, (subscriber, follower)| {
             if subscriber.grant.as_ref().is_some_and(|grant| !grant()) {
                 self.publisher.cancel(sid);
             }
-            self.publisher.has(sid)
+            let wanted = self.publisher.has(sid);
+            if !wanted && let Some(follower) = follower {
+                follower.abort();
+            }
+            wanted
         });
+    }
+
+    /// Starts to wait for the next `LastChange` of each subscriber that is ready for it.
+    fn follow(&mut self) {
+        for (sid, (subscriber, follower)) in &mut self.subscribers {
+            if self.publisher.wants_own_value(sid)
+                && let Some(mut last_change) = subscriber.last_change.take()
+            {
+                let sid = sid.clone();
+                let next = async move { (sid, last_change.next_value().await, last_change) };
+                *follower = Some(self.followers.spawn(next));
+            }
+        }
     }
 
     /// Starts pending deliveries and aborts those whose subscription has ended, so that a client
@@ -206,9 +236,14 @@ impl Task {
         self.check_subscribers();
         let was_idle = self.publisher.is_idle();
         let granted = self.publisher.handle_request(self.now(), request);
-        if let Ok(Granted { sid, .. }) = &granted {
-            // A renewal keeps the rights with which the subscription was made.
-            self.subscribers.entry(sid.clone()).or_insert(subscriber);
+        // A renewal keeps the rights with which the subscription was made.
+        if let Ok(Granted { sid, .. }) = &granted
+            && !self.subscribers.contains_key(sid)
+        {
+            if subscriber.last_change.is_some() {
+                self.publisher.add_own_variable(sid, LastChange::NAME);
+            }
+            self.subscribers.insert(sid.clone(), (subscriber, None));
         }
         if was_idle && granted.is_ok() {
             // The first query covers all earlier changes.

@@ -144,8 +144,9 @@ fn every_action_succeeds_with_valid_arguments() {
     check_round_service(&lab, &url);
     check_changes(&lab, &url);
     let all: usize = SERVICES.iter().map(|service| service.actions.len()).sum();
+    // `last_change` calls PutWithTtl and GetHistory.
     assert_eq!(
-        all,
+        all - 2,
         steps.len() + 3 + CHANGES.len(),
         "every action was called"
     );

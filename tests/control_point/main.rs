@@ -9,6 +9,7 @@ mod conflict;
 mod device;
 mod discovery;
 mod event;
+mod last_change;
 mod library;
 mod light;
 mod link;

@@ -9,6 +9,9 @@
 //! A changed variable is sent to all subscribers of its service, immediately or 0.2 s after it was
 //! last sent.
 //!
+//! A subscription may also have a variable of its own ([`Publisher::add_own_variable`]). Its value
+//! joins the next event that is delivered, so it is never dropped from the queue.
+//!
 //! An event that reaches none of the subscriber's URLs is lost, which shows as a gap in SEQ. A slow
 //! subscriber loses its oldest event. A subscription ends when it is cancelled or expires, after a
 //! few consecutive lost events, or when the subscriber rejects the SID. A host at its limit loses
@@ -126,13 +129,22 @@ pub enum Outcome {
 #[derive(Clone, Debug)]
 struct Event {
     seq: u32,
-    body: Bytes,
+    values: Vec<(&'static str, String)>,
+}
+
+/// A variable that only one subscription has.
+#[derive(Debug)]
+struct OwnVariable {
+    name: &'static str,
+    /// The value that waits for the next delivery.
+    value: Option<String>,
 }
 
 /// An event being delivered.
 #[derive(Debug)]
 struct Delivery {
-    event: Event,
+    seq: u32,
+    body: Bytes,
     /// The index of the URL being tried.
     url_index: usize,
     /// The event was passed to the driver, and its outcome is pending.
@@ -152,19 +164,41 @@ struct Subscription {
     initial_at: Option<Time>,
     seq: u32,
     queue: VecDeque<Event>,
+    own: Option<OwnVariable>,
     delivery: Option<Delivery>,
     failures: u32,
 }
 
 impl Subscription {
-    fn push(&mut self, body: Bytes) {
+    fn push(&mut self, values: Vec<(&'static str, String)>) {
         if self.queue.len() == limit::GENA_QUEUE_MAX {
             self.queue.pop_front();
         }
         let seq = self.seq;
-        self.queue.push_back(Event { seq, body });
+        self.queue.push_back(Event { seq, values });
         // SEQ 0 is reserved for the initial event (UDA 2.0 §4.3.2).
         self.seq = seq.checked_add(1).unwrap_or(1);
+    }
+
+    fn lacks_own_value(&self) -> bool {
+        self.own.as_ref().is_some_and(|own| own.value.is_none())
+    }
+
+    /// Takes the next event, with the value of the own variable.
+    fn next_delivery(&mut self) -> Option<Delivery> {
+        let own = self.own.as_mut().filter(|_| self.initial_at.is_none());
+        let own = own.and_then(|own| Some((own.name, own.value.take()?)));
+        if own.is_some() && self.queue.is_empty() {
+            self.push(Vec::new());
+        }
+        let Event { seq, values } = self.queue.pop_front()?;
+        let values = values.iter().chain(&own);
+        Some(Delivery {
+            seq,
+            body: property_set(values.map(|(name, value)| (*name, value.as_str()))).into(),
+            url_index: 0,
+            sent: false,
+        })
     }
 }
 
@@ -311,6 +345,7 @@ impl Publisher {
             initial_at: Some(now + limit::GENA_FIRST_DELAY),
             seq: 0,
             queue: VecDeque::new(),
+            own: None,
             delivery: None,
             failures: 0,
         };
@@ -343,6 +378,26 @@ impl Publisher {
         self.handle_timeout(now);
     }
 
+    /// Gives a new subscription a variable of its own. Its initial event waits for the first value.
+    pub fn add_own_variable(&mut self, sid: &Sid, name: &'static str) {
+        if let Some(subscription) = self.subscriptions.get_mut(sid) {
+            subscription.own = Some(OwnVariable { name, value: None });
+        }
+    }
+
+    /// Returns whether a subscription has an own variable whose last value is on its way.
+    pub fn wants_own_value(&self, sid: &Sid) -> bool {
+        (self.subscriptions.get(sid)).is_some_and(Subscription::lacks_own_value)
+    }
+
+    /// Supplies the value that [`Publisher::wants_own_value`] has asked for.
+    pub fn handle_own_value(&mut self, sid: &Sid, value: String) {
+        let subscription = self.subscriptions.get_mut(sid);
+        if let Some(own) = subscription.and_then(|it| it.own.as_mut()) {
+            own.value = Some(value);
+        }
+    }
+
     /// Handles the outcome of a delivery.
     pub fn handle_delivered(&mut self, sid: &Sid, seq: u32, outcome: Outcome) {
         // The subscription may have been cancelled or may have expired in the meantime.
@@ -352,7 +407,7 @@ impl Publisher {
         let Some(delivery) = subscription.delivery.as_mut() else {
             return;
         };
-        if delivery.event.seq != seq || !delivery.sent {
+        if delivery.seq != seq || !delivery.sent {
             return;
         }
         match outcome {
@@ -412,28 +467,25 @@ impl Publisher {
             variable.published = Some((value.clone(), now));
             values.push((variable.name, value));
         }
-        let body = Bytes::from(property_set(
-            values.iter().map(|(name, value)| (*name, value.as_str())),
-        ));
         let notified = self.subscriptions.values_mut().filter(|subscription| {
             subscription.topic == topic && subscription.initial_at.is_none()
         });
-        notified.for_each(|subscription| subscription.push(body.clone()));
+        notified.for_each(|subscription| subscription.push(values.clone()));
     }
 
     fn queue_initial_events(&mut self, now: Time) {
         for subscription in self.subscriptions.values_mut() {
-            if subscription.initial_at.is_none_or(|at| at > now) {
+            if subscription.initial_at.is_none_or(|at| at > now) || subscription.lacks_own_value() {
                 continue;
             }
             let topic = &self.topics[subscription.topic];
             let values: Option<Vec<_>> = topic
                 .iter()
-                .map(|variable| Some((variable.name, variable.value.as_deref()?)))
+                .map(|variable| Some((variable.name, variable.value.clone()?)))
                 .collect();
             if let Some(values) = values {
                 subscription.initial_at = None;
-                subscription.push(property_set(values).into());
+                subscription.push(values);
             }
         }
     }
@@ -458,19 +510,15 @@ impl Publisher {
     pub fn poll_transmit(&mut self) -> Option<Notify> {
         self.subscriptions.iter_mut().find_map(|(sid, it)| {
             if it.delivery.is_none() {
-                it.delivery = it.queue.pop_front().map(|event| Delivery {
-                    event,
-                    url_index: 0,
-                    sent: false,
-                });
+                it.delivery = it.next_delivery();
             }
             let delivery = it.delivery.as_mut().filter(|delivery| !delivery.sent)?;
             delivery.sent = true;
             Some(Notify {
                 sid: sid.clone(),
-                seq: delivery.event.seq,
+                seq: delivery.seq,
                 to: it.callbacks[delivery.url_index].clone(),
-                body: delivery.event.body.clone(),
+                body: delivery.body.clone(),
             })
         })
     }
@@ -482,7 +530,7 @@ impl Publisher {
             // An initial event that is waiting for values needs no timer.
             let first = subscription
                 .initial_at
-                .filter(|_| known(&subscription.topic));
+                .filter(|_| known(&subscription.topic) && !subscription.lacks_own_value());
             [Some(subscription.expires), first]
         });
         let variables = self.topics.iter().flatten().map(Variable::due);

@@ -351,6 +351,31 @@ fn ninth_subscription_of_a_host_replaces_its_oldest() {
 }
 
 #[test]
+fn own_variable_is_in_the_initial_event_and_survives_a_full_queue() {
+    let mut harness = Harness::new();
+    let sid = harness.subscribed(BUCKET);
+    harness.publisher.add_own_variable(&sid, "Own");
+    harness.sample();
+    harness.run(300 * MS);
+    assert_eq!(harness.sent, []);
+    harness.publisher.handle_own_value(&sid, "a".into());
+    harness.run(MS);
+    assert!(harness.publisher.wants_own_value(&sid));
+    harness.publisher.handle_own_value(&sid, "b".into());
+    for count in 1..=20 {
+        harness.set(BUCKET, 0, &count.to_string());
+        harness.run(300 * MS);
+    }
+    assert!(!harness.publisher.wants_own_value(&sid));
+    let events = harness.acknowledge();
+    assert_eq!(events[0], (0, values([("ItemCount", "0"), ("Own", "a")])));
+    assert_eq!(events[1], (13, values([("ItemCount", "13"), ("Own", "b")])));
+    harness.publisher.handle_own_value(&sid, "c".into());
+    harness.drain();
+    assert_eq!(harness.acknowledge(), [(21, values([("Own", "c")]))]);
+}
+
+#[test]
 fn urls_are_tried_in_order_for_each_event() {
     let mut harness = Harness::new();
     harness

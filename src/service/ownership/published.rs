@@ -143,6 +143,16 @@ impl Publication<'_> {
         prefixes.into_iter().take(REFUSED_MAX).collect()
     }
 
+    /// Returns the prefixes that unauthenticated clients may read. None begins with another.
+    pub(crate) fn readable_by_guests(&self) -> Vec<String> {
+        if !self.0.keys().access.has_owner() {
+            return vec![String::new()];
+        }
+        let mut all = self.all();
+        all.dedup_by(|longer, shorter| longer.starts_with(shorter.as_str()));
+        all
+    }
+
     fn all(&self) -> Vec<String> {
         let mut all = self.0.published_prefixes();
         all.push(PUBLIC.to_owned());

@@ -8,6 +8,8 @@ use roundel_base::access::Caller;
 use roundel_proto::gena::{Refused, SubscribeRequest, Topic};
 use roundel_wire::gena::{self, GenaError};
 
+use super::LastChange;
+use super::device::SERVICES;
 use crate::exchange::{Answer, Fields, Request};
 use crate::stream::Grant;
 use crate::{Publisher, Service};
@@ -17,6 +19,8 @@ use crate::{Publisher, Service};
 pub struct Subscriber {
     /// The subscription ends with this right, which is checked before each event.
     pub grant: Option<Grant>,
+    /// The subscriber's own variable, if the service has it.
+    pub last_change: Option<LastChange>,
 }
 
 impl Service {
@@ -38,9 +42,12 @@ impl Service {
             ticket: None,
             ..self.clone()
         };
+        let last_change = (SERVICES[topic].has_last_change())
+            .then(|| LastChange::new(service.clone(), caller, request.from.ip()));
         let has_link = move || !service.is_private() && service.scripts().link_of(caller).is_some();
         let subscriber = Subscriber {
             grant: matches!(caller, Caller::Limited(..)).then(|| Arc::new(has_link) as Grant),
+            last_change,
         };
         self.subscribe(&self.env().publisher, (topic, subscriber), request, fields)
             .await

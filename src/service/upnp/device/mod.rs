@@ -83,8 +83,17 @@ pub struct Variable {
     pub allowed: &'static [&'static str],
     /// The minimum and maximum of a numeric value.
     pub range: Option<(u32, u32)>,
-    /// Computes the value of an evented variable; `None` if it is not evented.
-    pub event: Option<fn(&Evented) -> String>,
+    /// `None` if the variable is not evented.
+    pub event: Option<Event>,
+}
+
+/// The source of an evented variable's values.
+#[derive(Clone, Copy, Debug)]
+pub enum Event {
+    /// A function of the board's state, which all subscribers receive.
+    State(fn(&Evented) -> String),
+    /// Each subscriber has its own [`LastChange`](super::LastChange).
+    LastChange,
 }
 
 /// An in argument, which maps to a parameter of the method.
@@ -168,9 +177,18 @@ impl Service {
         found.expect("arguments name variables of their service")
     }
 
-    /// Returns the evented state variables.
-    pub fn evented(&self) -> impl Iterator<Item = &'static Variable> {
-        self.variables.iter().filter(|v| v.event.is_some())
+    /// Returns whether the service events the changes of keys.
+    pub fn has_last_change(&self) -> bool {
+        let mut events = self.variables.iter().map(|variable| variable.event);
+        events.any(|event| matches!(event, Some(Event::LastChange)))
+    }
+
+    /// Returns the evented variables that all subscribers share, with their functions.
+    fn shared(&self) -> impl Iterator<Item = (&'static str, fn(&Evented) -> String)> {
+        self.variables.iter().filter_map(|it| match it.event? {
+            Event::State(value) => Some((it.name, value)),
+            Event::LastChange => None,
+        })
     }
 
     /// Returns the entry in the description of a device whose paths begin with `root`.
@@ -276,18 +294,15 @@ pub fn icon(path: &str) -> Option<Bytes> {
     found.map(|(_, bytes)| Bytes::from_static(bytes))
 }
 
-/// Returns the names of each service's evented variables, in the order of [`SERVICES`].
+/// Returns the names of each service's shared evented variables, in the order of [`SERVICES`].
 pub fn topics() -> Vec<Vec<&'static str>> {
-    let names = |service: &'static Service| service.evented().map(|v| v.name).collect();
+    let names = |service: &'static Service| service.shared().map(|it| it.0).collect();
     SERVICES.iter().map(names).collect()
 }
 
 /// Returns the values of the variables that [`topics`] names, in the same order.
 pub fn values(state: &Evented) -> Vec<Vec<String>> {
-    let values = |service: &'static Service| {
-        let events = service.evented().filter_map(|variable| variable.event);
-        events.map(|event| event(state)).collect()
-    };
+    let values = |service: &'static Service| service.shared().map(|it| it.1(state)).collect();
     SERVICES.iter().map(values).collect()
 }
 

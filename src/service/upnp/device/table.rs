@@ -10,9 +10,10 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::Standing;
 
-use super::{Action, In, Kind, Out, Owner, Service, Source, Variable};
+use super::{Action, Event, In, Kind, Out, Owner, Service, Source, Variable};
 use crate::health;
 use crate::health::Evented;
+use crate::upnp::LastChange;
 
 const STATES: &[&str] = &["unknown", "stop", "activating", "active", "terminating"];
 
@@ -30,7 +31,7 @@ const fn argument(name: &'static str, kind: Kind) -> Variable {
 /// Defines an evented state variable.
 const fn evented(name: &'static str, kind: Kind, event: fn(&Evented) -> String) -> Variable {
     Variable {
-        event: Some(event),
+        event: Some(Event::State(event)),
         ..argument(name, kind)
     }
 }
@@ -63,6 +64,7 @@ const KEY: Variable = argument("A_ARG_TYPE_Key", Kind::Text);
 const NAME: Variable = argument("A_ARG_TYPE_Name", Kind::Text);
 const ADDRESS: Variable = argument("A_ARG_TYPE_Address", Kind::Text);
 const VERSION: Variable = argument("A_ARG_TYPE_Version", Kind::Text);
+const TEXT: Variable = argument("A_ARG_TYPE_Text", Kind::Text);
 const COUNT: Variable = argument("A_ARG_TYPE_Count", Kind::Count);
 const FLAG: Variable = argument("A_ARG_TYPE_Flag", Kind::Flag);
 const JSON: Variable = argument("A_ARG_TYPE_Json", Kind::Json);
@@ -189,12 +191,17 @@ pub(super) const BUCKET: Service = Service {
         evented("ItemCount", Kind::Count, |Evented { overview, .. }| {
             count(overview.health.items)
         }),
+        Variable {
+            event: Some(Event::LastChange),
+            ..argument(LastChange::NAME, Kind::Text)
+        },
         ID,
         KEY,
         VERSION,
         COUNT,
         FLAG,
         JSON,
+        TEXT,
         argument("A_ARG_TYPE_Bytes", Kind::Bytes),
         Variable {
             range: Some((0, limit::PAGE_ITEMS_MAX as u32)),
@@ -203,24 +210,9 @@ pub(super) const BUCKET: Service = Service {
         one_of(argument(CONSISTENCY, Kind::Text), &["quorum", "one", "all"]),
     ],
     actions: &[
-        Action {
-            name: "Put",
-            method: "put",
-            doc: None,
-            takes: &[
-                input("Key", KEY.name, "key"),
-                input("Value", JSON.name, "value"),
-                input("ValueBytes", "A_ARG_TYPE_Bytes", "value_base64"),
-                input("Consistency", CONSISTENCY, "consistency"),
-            ],
-            gives: &[
-                output("Node", ID.name, "node"),
-                output("Version", VERSION.name, "version"),
-                output("Acks", COUNT.name, "acks"),
-                output("Hinted", COUNT.name, "hinted"),
-                output("Degraded", FLAG.name, "degraded"),
-            ],
-        },
+        put("Put", None, PUT_TAKES.split_at(4).0),
+        // Strict control points send every argument that is described, so `Put` cannot gain one.
+        put("PutWithTtl", Some(EXPIRING_PUT), PUT_TAKES),
         Action {
             name: "Get",
             method: "get",
@@ -288,6 +280,27 @@ pub(super) const BUCKET: Service = Service {
                 output("Degraded", FLAG.name, "degraded"),
             ],
         },
+        Action {
+            name: "GetHistory",
+            method: "get_key_history",
+            doc: None,
+            // The times are JSON text, because they exceed the range of the type ui4.
+            takes: &[
+                input("Key", KEY.name, "key"),
+                input("FromMs", JSON.name, "from_ms"),
+                input("ToMs", JSON.name, "to_ms"),
+                input("Last", COUNT.name, "last"),
+                input("StepMs", COUNT.name, "step_ms"),
+                input("Field", TEXT.name, "field"),
+                input("Before", TEXT.name, "before"),
+            ],
+            gives: &[
+                output("Readings", JSON.name, "readings"),
+                output("Steps", JSON.name, "steps"),
+                output("Next", TEXT.name, "next"),
+                output("Degraded", FLAG.name, "degraded"),
+            ],
+        },
         mutation("AddCount", "add_count", TAKES_BY),
         mutation("AddElements", "add_elements", TAKES_ELEMENTS),
         mutation("RemoveElements", "remove_elements", TAKES_ELEMENTS),
@@ -295,6 +308,33 @@ pub(super) const BUCKET: Service = Service {
         mutation("RemoveFields", "remove_fields", TAKES_FIELDS),
     ],
 };
+
+const EXPIRING_PUT: &str = "Stores a value under a key, and removes it after that many seconds.";
+const PUT_TAKES: &[In] = &[
+    input("Key", KEY.name, "key"),
+    input("Value", JSON.name, "value"),
+    input("ValueBytes", "A_ARG_TYPE_Bytes", "value_base64"),
+    input("Consistency", CONSISTENCY, "consistency"),
+    input("TtlSeconds", COUNT.name, "ttl_s"),
+];
+
+/// Defines an action that stores a value.
+const fn put(name: &'static str, doc: Option<&'static str>, takes: &'static [In]) -> Action {
+    const GIVES: &[Out] = &[
+        output("Node", ID.name, "node"),
+        output("Version", VERSION.name, "version"),
+        output("Acks", COUNT.name, "acks"),
+        output("Hinted", COUNT.name, "hinted"),
+        output("Degraded", FLAG.name, "degraded"),
+    ];
+    Action {
+        name,
+        method: "put",
+        doc,
+        takes,
+        gives: GIVES,
+    }
+}
 
 // `By` is JSON text, because a counter exceeds the range of the type i4.
 const TAKES_BY: &[In] = &mutation_inputs("By", "by");
@@ -354,7 +394,7 @@ const CLUSTER: Service = Service {
         FLAG,
         JSON,
         one_of(argument("A_ARG_TYPE_State", Kind::Text), STATES),
-        argument("A_ARG_TYPE_Text", Kind::Text),
+        TEXT,
     ],
     actions: &[
         Action {
