@@ -99,6 +99,13 @@ fn link_reaches_only_its_prefix_and_only_from_the_lan() {
     let far = ["--interface", "203.0.113.9", &read];
     wait_for_answer(&lab, &far, "from this board's LAN");
 
+    wait_for_answer(
+        &lab,
+        &[&format!("{write}?[1-400]")],
+        "429 Too Many Requests",
+    );
+    wait_for_answer(&lab, &[&read], "200 OK");
+
     let secret = write.split('/').nth(4).unwrap();
     let shown = ["get_credentials", "export_program", "get_node_events"]
         .map(|method| nodes[1].call(method, json!({})).unwrap().to_string());

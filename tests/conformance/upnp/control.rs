@@ -91,6 +91,7 @@ fn arguments(service: &Service, action: &str) -> Vec<(&'static str, &'static str
             ("ValueBytes", ""),
             ("Consistency", "quorum"),
         ],
+        ("Bucket", "PutWithTtl") => [arguments(service, "Put"), vec![("TtlSeconds", "9")]].concat(),
         ("Bucket", "Get" | "Remove") => vec![("Key", "lamp"), ("Consistency", "quorum")],
         ("Bucket", "ListItems" | "ScanItems") => {
             vec![("Prefix", ""), ("After", ""), ("Limit", "0")]
@@ -107,7 +108,8 @@ fn arguments(service: &Service, action: &str) -> Vec<(&'static str, &'static str
 async fn every_action_returns_all_out_arguments_in_order() {
     let board = board();
     for service in SERVICES {
-        for action in service.actions {
+        // The fake board keeps no history, so `tests/control_point` reads that.
+        for action in service.actions.iter().filter(|it| it.name != "GetHistory") {
             let given = arguments(service, action.name);
             let outputs = call_ok(&board, service.path, action.name, &given).await;
             let names: Vec<_> = outputs.iter().map(|(name, _)| name.as_str()).collect();

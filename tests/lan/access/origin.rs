@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use roundel_test_support::lab::{Lab, ring};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Caller, Route, Transport, claim_ring, send, status_and_body};
 use crate::ROUNDEL;
@@ -79,5 +79,24 @@ fn page_of_another_origin_has_only_the_rights_of_its_token() {
             assert_eq!(found, expected, "{line} to {to}: {answer}");
             assert!(!answer.contains("Allow-Credentials"), "{answer}");
         }
+    }
+    follow_keys(&lab, nodes[0].endpoint(), &tokens["a"]);
+}
+
+/// Checks a response that is streamed.
+fn follow_keys(lab: &Lab, to: SocketAddr, token: &Value) {
+    let bearer = format!("Authorization: Bearer {}", token["token"].as_str().unwrap());
+    for (prefix, expected) in [("a/", "\"key\":\"a/1\""), ("b/", "HTTP/1.1 401")] {
+        let url = format!("https://{to}/kv/?prefix={prefix}");
+        let fields = [
+            "-HOrigin: null",
+            "-HAccept: text/event-stream",
+            "-H",
+            &bearer,
+        ];
+        let arguments = [&["-skiN", "--max-time", "3", &url][..], &fields].concat();
+        let answer = lab.board(2).output("curl", &arguments);
+        assert!(answer.contains(expected), "{answer}");
+        assert!(answer.contains("Allow-Origin: *"), "{answer}");
     }
 }
