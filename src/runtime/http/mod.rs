@@ -74,12 +74,15 @@ static KEEP_ALIVE_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
 });
 
 /// Subscribes a web page to the feed, and starts the feed for the first subscriber.
-async fn open_feed(
+async fn with_feed(
+    answer: Answer,
     connections: &Connections,
     source: IpAddr,
     shutdown: &watch::Receiver<bool>,
-) -> Option<Outbound> {
-    let subscription = connections.service.listen(source).await?;
+) -> (Answer, Option<Outbound>) {
+    let Some(subscription) = connections.service.listen(source).await else {
+        return (connections.service.refuse_with(503, FEED_IS_FULL), None);
+    };
     if subscription.first {
         let (service, mut shutdown) = (connections.service.clone(), shutdown.clone());
         tokio::spawn(async move {
@@ -89,7 +92,7 @@ async fn open_feed(
             }
         });
     }
-    Some(Outbound::Feed(subscription.messages))
+    (answer, Some(Outbound::Feed(subscription.messages)))
 }
 
 /// Serves one client. Its first byte shows whether it uses TLS.
@@ -197,8 +200,7 @@ async fn serve_http(
             let field = |name| request.headers().get(name)?.to_str().ok();
             let fields = [AUTHORIZATION, hyper::header::ACCEPT].map(field);
             let target = request.uri().path_and_query().map_or("", |it| it.as_str());
-            let is_shared =
-                request.headers().contains_key(ORIGIN) && origin::is_shared(target, info.secure);
+            let is_shared = field(ORIGIN).is_some() && origin::is_shared(target, info.secure);
             let mut response = if mode.has_fragment.load(Ordering::Relaxed) {
                 refuse_fragment(connections, mode)
             } else if is_shared && is_preflight(&request) {
@@ -211,16 +213,11 @@ async fn serve_http(
                     exchange(request, info, (slot, mode), connections, posts).await;
                 let (answer, body) = match answer.feed {
                     false => (answer, None),
-                    true => match Box::pin(open_feed(connections, info.from.ip(), stop)).await {
-                        Some(body) => (answer, Some(body)),
-                        None => (connections.service.refuse_with(503, FEED_IS_FULL), None),
-                    },
+                    true => Box::pin(with_feed(answer, connections, info.from.ip(), stop)).await,
                 };
                 response(answer, body, fully_read)
             };
-            if is_shared {
-                share(&mut response);
-            }
+            share_if(is_shared, &mut response);
             mode.is_answered.store(true, Ordering::Relaxed);
             telemetry::count_http(false, response.status().as_u16());
             Ok::<_, Infallible>(response)
@@ -274,8 +271,8 @@ fn is_preflight(request: &hyper::Request<Incoming>) -> bool {
 }
 
 /// Lets a page of another origin read a response.
-fn share(response: &mut hyper::Response<Outbound>) {
-    for (name, value) in origin::RESPONSE_FIELDS {
+fn share_if(is_shared: bool, response: &mut hyper::Response<Outbound>) {
+    for (name, value) in origin::RESPONSE_FIELDS.into_iter().filter(|_| is_shared) {
         let value = HeaderValue::from_static(value);
         response.headers_mut().insert(name, value);
     }

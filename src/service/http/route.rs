@@ -173,10 +173,7 @@ impl Service {
             CHALLENGE if reads => Ok(self.challenge(request)),
             "/healthz" if reads => Ok(Box::pin(self.handle_health()).await),
             "/metrics" if reads => Ok(Box::pin(self.handle_metrics()).await),
-            "/description.xml" if reads => {
-                let document = (self.env().description_xml)(request.local);
-                Ok(Answer::new(200, XML, document))
-            }
+            "/description.xml" if reads => Ok(self.description(request)),
             CHALLENGE | "/healthz" | "/metrics" | "/description.xml" => {
                 Ok(self.not_allowed("GET, HEAD"))
             }
@@ -192,6 +189,10 @@ impl Service {
                 answer.unwrap_or_else(|| refuse(404, UNKNOWN_PATH))
             }
         }
+    }
+
+    fn description(&self, request: &Request) -> Answer {
+        Answer::new(200, XML, (self.env().description_xml)(request.local))
     }
 
     /// Returns the callers that a front end admits to a request.

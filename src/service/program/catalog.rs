@@ -12,14 +12,13 @@ use hex::FromHex;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use roundel_base::access::Scope;
+use roundel_base::access::{Caller, Scope};
 use roundel_base::id::Id;
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::program::{Kind, Namespace, On, Program, Split};
 use roundel_proto::schedule::zone;
 use roundel_script::Realm;
 
-use super::link::Link;
 use crate::method::result::is_default;
 use crate::setting::{PublishedPrefix, Setting, Table};
 
@@ -212,6 +211,32 @@ pub(crate) enum HookTarget {
     Method(String),
     /// Adds to the counter under this key.
     Count(String),
+}
+
+/// The definition of a link. It has no member `target`, so no release takes it for a webhook.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Link {
+    pub(crate) name: Arc<str>,
+    /// The SHA-256 of the secret.
+    pub(crate) digest: Id,
+    pub(super) scope: Scope,
+    pub(super) reach: Arc<Reach>,
+}
+
+impl Link {
+    /// Returns the caller that a request through this link has.
+    pub(crate) fn caller(&self) -> Caller {
+        let id = self.digest.as_bytes().first_chunk();
+        Caller::Limited(self.scope, *id.expect("a digest has 32 bytes"))
+    }
+
+    pub(crate) fn prefix(&self) -> &str {
+        self.reach.prefix.as_deref().unwrap_or_default()
+    }
+}
+
+impl Setting for Link {
+    const TABLE: Table = Table::LINKS;
 }
 
 /// The definition that keeps a revocable token valid.

@@ -15,13 +15,13 @@ use roundel_base::rate::TokenBucket;
 use roundel_wire::description;
 use roundel_wire::jsonrpc::Code;
 
+use super::catalog::Link;
 use super::hook::{IssuedHook, new_secret};
 use super::method::{OfName, revoke};
 use super::{DefinitionName, Reach, Scripts};
 use crate::context::CallContext;
 use crate::method::result::Named;
 use crate::method::{Outcome, Prefix, Required};
-use crate::setting::{Setting, Table};
 use crate::{Failure, Service, methods, params};
 
 /// The average time between two requests that a link accepts on one board. A control point may
@@ -29,32 +29,6 @@ use crate::{Failure, Service, methods, params};
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of requests that a link accepts at once.
 const BURST_MAX: u32 = 200;
-
-/// The definition of a link. It has no member `target`, so no release takes it for a webhook.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Link {
-    pub(crate) name: Arc<str>,
-    /// The SHA-256 of the secret.
-    pub(crate) digest: Id,
-    scope: Scope,
-    pub(super) reach: Arc<Reach>,
-}
-
-impl Link {
-    /// Returns the caller that a request through this link has.
-    pub(crate) fn caller(&self) -> Caller {
-        let id = self.digest.as_bytes().first_chunk();
-        Caller::Limited(self.scope, *id.expect("a digest has 32 bytes"))
-    }
-
-    pub(crate) fn prefix(&self) -> &str {
-        self.reach.prefix.as_deref().unwrap_or_default()
-    }
-}
-
-impl Setting for Link {
-    const TABLE: Table = Table::LINKS;
-}
 
 impl Scripts<'_> {
     /// Returns the link with this secret.

@@ -73,7 +73,7 @@ use super::registry::Registry;
 use crate::method::Secrecy;
 
 pub use catalog::Device;
-pub(crate) use catalog::{HookTarget, Reach, S3Key, StoredS3Key, ring_zone};
+pub(crate) use catalog::{HookTarget, Link, Reach, S3Key, StoredS3Key, ring_zone};
 pub(crate) use define::DefinitionName;
 pub use define::slot;
 pub(crate) use route::params_of;

@@ -7,10 +7,9 @@ use roundel_base::health::{ExposedSecret, SecretKind};
 use roundel_base::id::Id;
 use roundel_base::program::{Kind, Program, Slot};
 
-use super::catalog::{Device, Hook, StoredS3Key, read};
+use super::catalog::{Device, Hook, Link, StoredS3Key, read};
 use super::define::slot;
 use super::device::url_secrets;
-use super::link::Link;
 use crate::Service;
 use crate::certificate::Stored;
 use crate::setting::Setting;

@@ -109,7 +109,7 @@ fn link_outlives_a_rotation_and_is_exposed_by_a_revocation() {
         methods: ["create_link", "revoke_link"],
         params: |_| json!({"scope": "read", "prefix": "lamp/"}),
     };
-    in_ring(3, async || {
+    in_ring(3, async move || {
         link.set("panel", "").await;
         call("rotate_key", json!({})).await;
         link.assert_exposed(&[]).await;

@@ -12,7 +12,7 @@ mod table;
 use bytes::Bytes;
 
 use crate::health::Evented;
-use crate::program::link::Link;
+use crate::program::Link;
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_wire::description::{self, Description, Device, Icon};
