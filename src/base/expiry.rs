@@ -1,7 +1,7 @@
 //! The deadline of an ordinary value.
 //!
-//! The deadline is part of the value's version, so whatever compares or copies records keeps it, and
-//! finds it without loading the value. In place of a board's id, such a version has:
+//! The deadline is part of the value's version, so whatever compares or copies records keeps it,
+//! and finds it without loading the value. In place of a board's id, such a version has:
 //!
 //! ```text
 //! offset  0  a fixed marker, 6 bytes

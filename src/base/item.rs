@@ -32,6 +32,9 @@ pub struct Key {
 
 /// A number that no cell has.
 const CELL_UNKNOWN: u32 = u32::MAX;
+/// The text before the client's key in the key of a segment of readings, and the bytes after it.
+pub(crate) const SEGMENT_LETTER: &str = "k";
+const SEGMENT_SUFFIX_BYTES: usize = 33;
 
 impl Key {
     /// The first byte of an own key.
@@ -93,6 +96,13 @@ impl Key {
         &self.text
     }
 
+    /// Returns the client's key whose readings this key holds, if it is that of a segment.
+    #[inline]
+    pub fn client_key(&self) -> Option<&str> {
+        let rest = (self.text.strip_prefix(SEGMENT_LETTER)).filter(|_| self.is_own)?;
+        rest.get(..rest.len().checked_sub(SEGMENT_SUFFIX_BYTES)?)
+    }
+
     /// Returns the key's position on the ring: the start of its cell.
     pub fn point(&self) -> Id {
         self.cell().start()
@@ -104,7 +114,7 @@ impl Key {
         if let Ok(number) = u16::try_from(self.cell.load(Relaxed)) {
             return Cell(number);
         }
-        let cell = Cell::of(&match super::reading::segment::client_key(self) {
+        let cell = Cell::of(&match self.client_key() {
             Some(text) => Id::of(text.as_bytes()),
             None => Id::of(&self.to_bytes()),
         });

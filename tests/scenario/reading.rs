@@ -106,7 +106,7 @@ fn reading_shares_the_commits_and_the_replicas_of_its_key() {
     assert_eq!(commits_of("s/a"), commits_of("other"));
     for node in &world.nodes {
         let mut keys = node.storage.items.keys();
-        let has_segment = keys.any(|it| segment::client_key(it) == Some("s/a"));
+        let has_segment = keys.any(|it| it.client_key() == Some("s/a"));
         assert_eq!(
             has_segment,
             node.storage.items.contains_key(&crate::strong::key("s/a"))
@@ -178,6 +178,16 @@ fn buffer_is_written_before_a_stop_and_after_an_outage() {
     world.request(0, Call::Pause).unwrap();
     world.kill(0);
     assert_eq!(values(&mut world, 1, "s/a"), [1, 3]);
+}
+
+#[test]
+fn board_that_leaves_writes_its_buffer_first() {
+    let mut world = formed(3);
+    keep_history(&mut world, "s/", 600);
+    assert!(put(&mut world, 0, "s/a", 1));
+    let leave = Call::Leave(roundel_base::call::LeaveMode::Orderly);
+    world.request_within(0, leave, SECOND * 20).unwrap();
+    assert_eq!(values(&mut world, 1, "s/a"), [1]);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Expiry, history and followers against a model, in rings of one to six whose boards are killed
 //! and cut off, and of which one may have a wrong clock.
 //!
-//! After each round the ring is mended. Then every key has its latest value unless that has expired,
-//! every follower has the same, and the history has each acknowledged write once.
+//! After each round the ring is mended. Then every key has its latest value unless that has
+//! expired, every follower has the same, and the history has each acknowledged write once.
 //!
 //! `ROUNDEL_SEEDS` sets the number of seeds and `ROUNDEL_FIRST_SEED` the first. `ROUNDEL_LONG=1`
 //! runs 10,000.

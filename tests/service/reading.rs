@@ -1,7 +1,6 @@
 //! The history of keys and its ageing, and followers over HTTP.
 
 use bytes::Bytes;
-use roundel_base::reading::segment;
 use roundel_service::stream::AnswerBody;
 use serde_json::{Value, json};
 
@@ -157,7 +156,7 @@ fn readings_age_in_running_time_only() {
         let kept = FIRST.with_ring(|it| {
             let items = it.nodes[0].storage.items.iter();
             let live = items.filter(|(_, record)| record.value.is_some());
-            Vec::from_iter(live.filter_map(|(key, _)| Some(segment::client_key(key)?.to_owned())))
+            Vec::from_iter(live.filter_map(|(key, _)| Some(key.client_key()?.to_owned())))
         });
         assert_eq!(kept, ["s/long/a"]);
     });
@@ -168,6 +167,8 @@ fn event_stream_has_the_current_values_and_then_the_changes() {
     run(1, 1, async {
         add_ring(5).await;
         put("s/a", json!("line\nbreak")).await;
+        // A replica that commits after the listing would repeat the value.
+        sleep(SECOND * 2).await;
         let stream = FIRST.spawn(async |service| {
             let head = request("GET /kv/?prefix=s/", Bytes::new());
             let accept = vec![("accept".into(), "text/event-stream".into())];

@@ -2,8 +2,8 @@
 //!
 //! Only that board writes it, so a later version has all readings of an earlier one. Its own key is
 //! `k`, the client's key, NUL, the inverted timestamp at which it was opened, and the first 8 bytes
-//! of the board's id, the last two in hex. A key's newest segment thus sorts first. A segment lies in
-//! the cell of its client's key, so both have the same replicas.
+//! of the board's id, the last two in hex. A key's newest segment thus sorts first. A segment lies
+//! in the cell of its client's key, so both have the same replicas.
 //!
 //! The value is a sequence of readings in postcard: the milliseconds since the opening and the
 //! counter of the timestamp, 0 for JSON or 1 for bytes, and the bytes with their length.
@@ -15,12 +15,10 @@ use crate::item::{Key, Value};
 use crate::version::Stamp;
 
 /// The first letter of the keys of segments.
-pub const LETTER: &str = "k";
+pub const LETTER: &str = crate::item::SEGMENT_LETTER;
 /// The readings of a segment are less than this many milliseconds after its opening. So a reader
 /// knows which segments a range of time needs.
 pub const SPAN_MS: u64 = 3_600_000;
-/// The bytes of a segment's key after the client's key.
-const SUFFIX_BYTES: usize = 33;
 
 /// One value of a key's past.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +53,7 @@ impl<'a> SegmentName<'a> {
 
     /// Parses the key of a segment.
     pub fn of(key: &'a Key) -> Option<Self> {
-        let client_key = client_key(key)?;
+        let client_key = key.client_key()?;
         let numbers = key.as_str().get(LETTER.len() + client_key.len() + 1..)?;
         let (opened, writer) = numbers.split_at_checked(16)?;
         Some(SegmentName {
@@ -74,13 +72,6 @@ impl<'a> SegmentName<'a> {
         let text = format!("{prefix}{opened:016x}{:016x}", self.writer);
         Key::own(&text).expect("a client's key leaves room for the suffix")
     }
-}
-
-/// Returns the client's key of a segment, or `None` for any other key.
-#[inline]
-pub fn client_key(key: &Key) -> Option<&str> {
-    let rest = crate::object::key::rest(key, LETTER)?;
-    rest.get(..rest.len().checked_sub(SUFFIX_BYTES)?)
 }
 
 /// Returns the text with which the segments of a client's key begin.

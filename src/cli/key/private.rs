@@ -14,8 +14,8 @@ use roundel_service::method::key::KeyState;
 /// The description of a private ring in the output.
 pub(crate) const PRIVATE: &str =
     "private: clients need the cluster key, a token or the owner's password, and use TLS";
-const PUBLIC: &str = "not private: anybody who can reach a board can see its state; `roundel status` says \
-     which keys it may read";
+const PUBLIC: &str = "not private: anybody who can reach a board can see its state; \
+                      `roundel status` says which keys it may read";
 
 /// Arguments of `roundel key private`.
 #[derive(Debug, clap::Args)]

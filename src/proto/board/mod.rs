@@ -97,8 +97,8 @@ use roundel_base::pair::META_OTHERS_LOST;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
-    META_AWAITED, META_DAMAGE, META_DUTY, META_HISTORY, META_OTHERS, META_PROGRAM, META_RAISED,
-    META_READINGS, META_RECONCILED, META_ROSTER, META_VOTE,
+    META_DAMAGE, META_DUTY, META_OTHERS, META_PROGRAM, META_RAISED, META_RECONCILED, META_ROSTER,
+    META_VOTE,
 };
 use roundel_base::time::{Now, WallTime};
 use roundel_base::version::Stamp;
@@ -212,10 +212,8 @@ impl Board {
         self.member.membership.has_new_disk = metas.contains_key(META_OTHERS_LOST);
         if metas.contains_key(META_RAISED) {
             self.trust.suspend_pairing(self.awaits_file_search);
-            self.cx.files.has_history = metas.contains_key(META_HISTORY);
-            self.cx.files.has_readings = metas.contains_key(META_READINGS);
+            self.files.restore(&mut self.cx, &metas);
             self.bucket.find_deadlines(&mut self.cx);
-            self.files.restore(&mut self.cx, metas.get(META_AWAITED));
         }
         self.member.lineage.open(&self.cx, metas.get(META_LINEAGE));
         let vote = metas.remove(META_VOTE);

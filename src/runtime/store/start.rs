@@ -96,7 +96,8 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
     Ok(db)
 }
 
-/// Determines the format from its file and the store's contents, and mends the files that record it.
+/// Determines the format from its file and the store's contents, and mends the files that record
+/// it.
 fn settle_format(db: &mut Db, path: &Path, found: Option<u32>) -> Result<(), OpenError> {
     let large = fs::read_dir(path.join(large::DIRECTORY));
     let (has_large, has_blocks) = (large.is_ok(), large.is_ok_and(|mut it| it.next().is_some()));

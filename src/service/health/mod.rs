@@ -229,7 +229,7 @@ impl<'a> Health<'a> {
         service.backups().add_problems(&mut report);
         service.notifier().add_problems(&mut report);
         service.histories().add_problems(&mut report);
-        crate::reading::add_problems(service, &mut report);
+        service.shared.readings.add_problems(&mut report);
         for (slot, remark) in Remark::all(&service.env().program.borrow()) {
             report.add(Data::Renamed {
                 key: slot.name.replace("token//", ""),

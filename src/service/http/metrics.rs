@@ -83,6 +83,10 @@ const COUNTERS: &[(&str, &str)] = &[
         "boots_raised",
         "Times that other boards knew of a later start of this board than it had recorded.",
     ),
+    (
+        "buffers_lost",
+        "Times that buffered readings were lost because of a wrong clock.",
+    ),
     ("calls", "Calls from clients and the web page."),
     (
         "cells_differing",

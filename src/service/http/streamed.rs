@@ -1,5 +1,5 @@
-//! Authenticates and routes the requests whose bodies are streamed: files, chunks, followed keys, and
-//! the streamed routes of front ends.
+//! Authenticates and routes the requests whose bodies are streamed: files, chunks, followed keys,
+//! and the streamed routes of front ends.
 
 use roundel_proto::object::ObjectError;
 use roundel_script::BoxFuture;

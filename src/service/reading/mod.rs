@@ -1,7 +1,7 @@
 //! The history of ordinary keys: the methods that choose its prefixes and purge it.
 //!
-//! The boards write it (`proto/board/bucket/reading`). [`query`] reads it, and `upkeep` removes what
-//! has aged.
+//! The boards write it (`proto/board/bucket/reading`). [`query`] reads it, and `upkeep` removes
+//! what has aged.
 
 mod csv;
 pub mod query;
@@ -23,7 +23,7 @@ use roundel_base::limit;
 use roundel_base::reading::{self, Rule, Rules, segment};
 use roundel_base::strong;
 
-pub(crate) use self::room::{ReadingState, add_problems};
+pub(crate) use self::room::ReadingState;
 pub use self::segments::{Segment, Segments};
 pub use self::upkeep::run as age_readings;
 use crate::context::CallContext;
@@ -116,10 +116,10 @@ fn histories(service: &Service) -> KeyHistories {
 
 /// Stores a setting while every board is online, so that none writes on without it.
 async fn store(service: &Service, name: &str, setting: &impl Setting) -> Outcome<()> {
+    service.board.call(Call::PrepareReadings).await?;
     if service.keys().access != Access::Open {
         service.check_confirmed()?;
     }
-    service.board.call(Call::PrepareReadings).await?;
     let change = service.settings().change(name, setting);
     Ok(service.settings().apply(Vec::from_iter(change)).await?)
 }

@@ -40,12 +40,14 @@ pub(super) fn forget(service: &Service) {
     service.shared.readings.0.store(0, Relaxed);
 }
 
-/// Reports a history that is larger than the room that is left, by the rule for a trash.
-pub(crate) fn add_problems(service: &Service, report: &mut Report) {
-    let bytes = service.shared.readings.0.load(Relaxed);
-    let is_oversized = report.file_usage().is_some_and(|usage| {
-        let (stored, left) = (stored_bytes(usage), usage.writable_bytes);
-        is_room_low(stored, left) && bytes > left && bytes >= stored / SIGNIFICANT_PART
-    });
-    report.add_all(is_oversized.then_some(Room::Readings(bytes)));
+impl ReadingState {
+    /// Reports a history that is larger than the room that is left, by the rule for a trash.
+    pub(crate) fn add_problems(&self, report: &mut Report) {
+        let bytes = self.0.load(Relaxed);
+        let is_oversized = report.file_usage().is_some_and(|usage| {
+            let (stored, left) = (stored_bytes(usage), usage.writable_bytes);
+            is_room_low(stored, left) && bytes > left && bytes >= stored / SIGNIFICANT_PART
+        });
+        report.add_all(is_oversized.then_some(Room::Readings(bytes)));
+    }
 }

@@ -44,7 +44,7 @@ pub struct Segments {
 impl Segment {
     /// Returns the key whose readings it holds.
     pub fn key(&self) -> &str {
-        segment::client_key(&self.name).unwrap_or_default()
+        self.name.client_key().unwrap_or_default()
     }
 }
 

@@ -210,9 +210,9 @@ impl Sites<'_> {
         // Without its rule, a history would never age.
         let has_readings = restore.parts.iter().any(|it| it.share == readings());
         let wants_rules = has_readings || restore.is_earlier || restore.only_keys;
-        if let Some(file) = file.as_ref().filter(|_| wants_rules) {
-            self.restore_rules(&file.key_histories, context).await?;
-        }
+        let rules = file.as_ref().filter(|_| wants_rules);
+        let rules = rules.map_or(&[][..], |it| &it.key_histories);
+        let refusal = self.restore_rules(rules, context).await?;
         restore.absent = absent_parts(&restore, file.as_ref());
         restore.note = match &file {
             Some(file) if restore.only_keys => {
@@ -229,6 +229,8 @@ impl Sites<'_> {
                 "The copy had no readable settings. Set up the off-site copy again.".to_owned(),
             ),
         };
+        let notes = restore.note.take().into_iter().chain(refusal);
+        restore.note = notes.reduce(|first, second| format!("{first} {second}"));
         (restore.parts.iter_mut()).for_each(|part| part.is_done = true);
         let _editing = self.state.editing.lock().await;
         let (sites, mut site) = (self.definitions(), self.known_site(name)?);
@@ -255,8 +257,14 @@ impl Sites<'_> {
         self.service.define(changes, context).await
     }
 
-    /// Starts the history of each prefix that has no rule in this ring.
-    async fn restore_rules(&self, rules: &[Rule], context: &CallContext) -> Result<(), Failure> {
+    /// Starts the history of each prefix that has no rule in this ring. Returns a note if the ring
+    /// refuses one.
+    async fn restore_rules(
+        &self,
+        rules: &[Rule],
+        context: &CallContext,
+    ) -> Result<Option<String>, Failure> {
+        let mut note = None;
         let own = roundel_service::reading::rules(self.service).0;
         let source = Source {
             address: Ipv4Addr::LOCALHOST.into(),
@@ -274,12 +282,12 @@ impl Sites<'_> {
                 let run = (self.service.rpc()).run_charged((source, 0), &request, context);
                 match Box::pin(run).await {
                     Err(it) if it.code == Code::Unavailable.number() => return Err(it),
-                    Err(it) => tracing::warn!(reason = %it.reason(), "a history is not restored"),
+                    Err(it) => note = Some(format!("A history was not started: {}.", it.reason())),
                     Ok(_) => {}
                 }
             }
         }
-        Ok(())
+        Ok(note)
     }
 }
 

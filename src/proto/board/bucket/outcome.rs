@@ -195,7 +195,8 @@ impl Bucket {
         };
         match operation.kind {
             OperationKind::Remove => {
-                // The tombstone is written anyway, because other boards may judge the time otherwise.
+                // The tombstone is written anyway, because other boards may judge the time
+                // otherwise.
                 self.start_removal(cx, id, !cx.is_expired(&record.version));
             }
             _ if stale && operation.consistency != Consistency::One => {
@@ -244,7 +245,8 @@ impl Bucket {
             OperationKind::Get if let Some(record) = buffered => {
                 reply_to_get(cx, record.clone(), Coverage::default())
             }
-            // Any board may have buffered a value, which would outlive a remove without a tombstone.
+            // Any board may have buffered a value, which would outlive a remove without a
+            // tombstone.
             OperationKind::Remove
                 if operation.tombstones.is_empty() && readings.may_buffer(&operation.key) =>
             {

@@ -181,7 +181,10 @@ impl Board {
                 let reply = self.chord.joined_reply(cx);
                 cx.out.answer(call, Ok(reply));
             }
-            Notice::LeaveStarted => self.integrity.check_receivers(cx),
+            Notice::LeaveStarted => {
+                self.bucket.flush_readings(cx);
+                self.integrity.check_receivers(cx);
+            }
             Notice::ReceiversChecked(Ok(())) => self.repair.prepare_leave(cx),
             Notice::ReceiversChecked(Err(reason)) => self.member.refuse_leave(cx, reason),
             Notice::LeaveProgress => self.member.extend_leave(cx),

@@ -6,6 +6,7 @@ use roundel_base::time::Now;
 
 impl Board {
     /// Runs all timers that have expired.
+    // Long function: one arm for each timer.
     pub fn handle_timeout(&mut self, now: Now) {
         self.cx.now = now;
         if self.cx.phase != Phase::Departed {

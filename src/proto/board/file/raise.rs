@@ -16,7 +16,7 @@
 //! A board that is not ready has no format in common with a raised one, and stays outside with
 //! its data. A ring that meets a raised ring raises itself first, and stays apart until it can.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,7 +28,9 @@ use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Unavailabili
 use roundel_base::health::{Board, Problem, Release};
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
-use roundel_base::store::{Batch, Change, META_HISTORY, META_RAISED, META_READINGS, StoreError};
+use roundel_base::store::{
+    Batch, Change, META_AWAITED, META_HISTORY, META_RAISED, META_READINGS, StoreError,
+};
 use roundel_base::time::Time;
 use roundel_wire::peer::file::FileMessage;
 
@@ -74,9 +76,11 @@ impl Raise {
 
 impl Files {
     /// Resumes as a raised board.
-    pub(in crate::board) fn restore(&mut self, cx: &mut Context, awaited: Option<&Bytes>) {
+    pub(in crate::board) fn restore(&mut self, cx: &mut Context, metas: &BTreeMap<String, Bytes>) {
         cx.files.is_raised = true;
-        self.awaited.restore(awaited);
+        cx.files.has_history = metas.contains_key(META_HISTORY);
+        cx.files.has_readings = metas.contains_key(META_READINGS);
+        self.awaited.restore(metas.get(META_AWAITED));
         self.note_garbage(cx);
     }
 

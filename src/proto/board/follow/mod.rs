@@ -11,8 +11,8 @@
 //! ends on that. Commits that arrive meanwhile share one read.
 //!
 //! A follower holds only a position in the log. Whatever may have lost a commit is a *gap*: a lost
-//! message, a board that comes or goes, too many changes at once. A gap makes every position invalid.
-//! A follower then gets a new one, and reads all keys. Without followers nothing is sent.
+//! message, a board that comes or goes, too many changes at once. A gap makes every position
+//! invalid. A follower then gets a new one, and reads all keys. Without followers nothing is sent.
 
 mod log;
 mod publisher;

@@ -7,7 +7,7 @@
 
 use super::*;
 use crate::board::bucket::outcome::primary_of;
-use crate::board::context::Timer;
+use crate::board::context::{Leaving, Timer};
 
 /// With this many segments waiting, further puts are written at once.
 const SEGMENTS_MAX: usize = 1_024;
@@ -93,6 +93,7 @@ impl Bucket {
             && value.bytes().len() <= SEGMENT_BYTES_MAX
             && !(buffer.has_failed || buffer.is_stopping || buffer.waiting.len() >= SEGMENTS_MAX)
             && cx.phase == Phase::Joined
+            && cx.leaving == Leaving::No
             && !(cx.may_repeat_stamps() || expiry::awaits_clocks(cx));
         let replicas = cx.view().filter(|_| is_allowed)?.target(&key.point());
         let online = replicas.iter().filter(|id| cx.is_online(id)).count();
@@ -154,7 +155,7 @@ impl Bucket {
             let is_lost = result.is_err() && cx.is_future(version.stamp);
             readings.buffer.has_failed = result.is_err() && !is_lost;
             if is_lost {
-                tracing::warn!("buffered readings are lost, because the clock was wrong");
+                cx.counters.count("buffers_lost");
             }
             match readings.buffer.has_failed {
                 true => readings.flush_within(cx, RETRY_TIME),

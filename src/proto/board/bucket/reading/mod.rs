@@ -1,8 +1,8 @@
 //! Adds each write below a prefix with history to this board's open segment for its key.
 //!
-//! The segment travels in the write's own message and commit. A segment is closed when it is full or
-//! an hour old, when the settings change, and by a restart. A closed one stays in memory while an
-//! operation may still repeat its write.
+//! The segment travels in the write's own message and commit. A segment is closed when it is full
+//! or an hour old, when the settings change, and by a restart. A closed one stays in memory while
+//! an operation may still repeat its write.
 
 mod buffer;
 
@@ -153,8 +153,8 @@ impl Readings {
         number
     }
 
-    /// Gives the reading of a repeated write its new timestamp. If its segment cannot hold that, the
-    /// reading leaves it, and the result is false.
+    /// Gives the reading of a repeated write its new timestamp. If its segment cannot hold that,
+    /// the reading leaves it, and the result is false.
     fn restamp(&mut self, Place(number, index): Place, stamp: Stamp) -> bool {
         let segment = self.segments.get_mut(&number).expect("its writer holds it");
         let fits = segment.may_change(stamp);
