@@ -75,6 +75,19 @@ pub enum Load {
         /// The maximum number of bytes.
         bytes_max: usize,
     },
+    /// The same as [`Load::Page`] in descending key order. More items may precede its `next`.
+    ReversePage {
+        /// Start before this key, or at the last key if `None`.
+        before: Option<Key>,
+        /// Every key starts with this; may be empty.
+        prefix: String,
+        /// [`ItemFilter::Client`] or [`ItemFilter::Own`].
+        which: ItemFilter,
+        /// The maximum number of items.
+        items_max: usize,
+        /// The maximum number of bytes.
+        bytes_max: usize,
+    },
     /// The same as [`Load::Page`] without large values.
     Heads {
         /// Start after this key, or at the first key if `None`.

@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 
 use super::client::args::ClientArgs;
 use super::client::item::TypedItem;
-use super::client::pages::{Method, Pages};
+use super::client::pages::{Method, Pages, Range};
 use super::client::target;
 use super::failure::Failure;
 use super::output::out::{Out, counted, escaped, note, shortened};
@@ -22,16 +22,18 @@ Prints one line for each key, with its value, in key order. With --json, each li
 object. On a terminal, counters, sets and maps are marked, and long values are shortened; use \
 `roundel get` or `roundel export` to see them in full.
 
-`roundel scan` covers the whole ring. `roundel list` shows only the replicas on one board.")]
+`roundel scan` covers the whole ring. `roundel list` shows only the replicas on one board.
+
+  roundel scan sensor/
+  roundel scan log/ --reverse --limit 1")]
 pub struct Args {
     /// List only the keys that start with this prefix.
-    #[arg(
-        long,
-        value_name = "PREFIX",
-        default_value = "",
-        hide_default_value = true
-    )]
-    prefix: String,
+    prefix: Option<String>,
+    /// The same as PREFIX.
+    #[arg(long = "prefix", value_name = "PREFIX", conflicts_with = "prefix")]
+    prefix_option: Option<String>,
+    #[command(flatten)]
+    range: Range,
     /// List at most this many keys [default: all].
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
@@ -45,7 +47,8 @@ pub struct Args {
 /// Fails if no board is found or a call fails. The output has no gaps up to that point.
 pub async fn run(args: Args, method: Method, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
-    let mut pages = Pages::new(method, args.prefix, args.limit);
+    let prefix = args.prefix.or(args.prefix_option).unwrap_or_default();
+    let mut pages = Pages::new(method, prefix, args.limit).within(args.range);
     let mut progress = Progress::new("reading", "keys", None).unless(out.is_terminal);
     let width = out.is_terminal.then(|| out.width());
     let mut count = 0;

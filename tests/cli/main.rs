@@ -291,6 +291,22 @@ fn bucket(count: usize, degraded: bool) -> FakeBoard {
 }
 
 #[test]
+fn reverse_scan_moves_its_upper_bound() {
+    let fake = FakeBoard::new(|_, params| {
+        assert_eq!(
+            json!([params["prefix"], params["after"], params["reverse"]]),
+            json!(["k", "k0", true])
+        );
+        result(match params["before"].as_str() {
+            Some("k9") => json!({"items": [{"key": "k2", "value": 2}], "next": "k2"}),
+            _ => json!({"items": [{"key": "k1", "value": params["before"]}], "next": null}),
+        })
+    });
+    let output = fake.run(&["scan", "k", "--after", "k0", "--before", "k9", "--reverse"]);
+    assert_eq!(text(&output.stdout), "k2\t2\nk1\t\"k2\"\n");
+}
+
+#[test]
 fn pagination_continues_to_end_or_limit() {
     let fake = bucket(250, false);
     let lines = |args: &[&str]| {

@@ -123,10 +123,8 @@ impl State {
                 }
             }
             Call::ListItems(page) | Call::ScanItems(page) => {
-                let mut found = self.items.iter().filter(|(key, _)| {
-                    key.as_str().starts_with(&page.prefix)
-                        && page.after.as_ref().is_none_or(|after| *key > after)
-                });
+                let all = roundel_base::call::directed(self.items.iter(), page.is_reverse);
+                let mut found = all.filter(|(key, _)| page.contains(key));
                 let items: Vec<Item> = found
                     .by_ref()
                     .take(page.limit)

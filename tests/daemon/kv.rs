@@ -171,20 +171,23 @@ fn listing_is_paged_by_its_link() {
         for key in keys {
             board.call("put", json!({"key": key, "value": 1})).unwrap();
         }
-        let (mut path, mut listed) = ("/kv/?prefix=a%26%0D%0A&limit=2".to_owned(), Vec::new());
-        for _ in 0..2 {
-            let page = curl(board, &format!("GET {path}"), &[], None);
-            let items: Value = serde_json::from_slice(&page.body).unwrap();
-            let items = items["items"].as_array().unwrap().iter();
-            listed.extend(items.map(|item| item["key"].clone()));
-            path = page
-                .field("link")
-                .split(['<', '>'])
-                .nth(1)
-                .unwrap_or_default()
-                .to_owned();
+        for (query, expected) in [
+            ("prefix=a%26%0D%0A&limit=2", [0, 1, 2]),
+            ("before=b&limit=2", [0, 1, 2]),
+            ("after=a%26%0D%0A/1&reverse=true&limit=2", [3, 2, 1]),
+        ] {
+            let (mut path, mut listed) = (format!("/kv/?{query}"), Vec::new());
+            for _ in 0..2 {
+                let page = curl(board, &format!("GET {path}"), &[], None);
+                let items: Value = serde_json::from_slice(&page.body).unwrap();
+                let items = items["items"].as_array().unwrap().iter();
+                listed.extend(items.map(|item| item["key"].clone()));
+                let link = page.field("link");
+                path = link.split(['<', '>']).nth(1).unwrap_or_default().to_owned();
+            }
+            let expected = json!(expected.map(|index| keys[index]));
+            assert_eq!((json!(listed), path.as_str()), (expected, ""));
         }
-        assert_eq!((json!(listed), path.as_str()), (json!(keys[..3]), ""));
     });
 }
 

@@ -117,6 +117,7 @@ impl World {
                 prefix: String::new(),
                 after,
                 limit,
+                ..PageRequest::default()
             };
             let Ok(Reply::Page { items, next, .. }) = self.request(index, Call::ScanItems(page))
             else {

@@ -41,6 +41,7 @@ pub struct MemoryStore {
 }
 
 impl MemoryStore {
+    // Long function: one arm for each kind of load.
     pub fn load(&self, load: Load) -> Loaded {
         match load {
             Load::Item(key) => Loaded::Item(self.items.get(&key).cloned()),
@@ -59,6 +60,21 @@ impl MemoryStore {
                         key: key.clone(),
                         record: record.clone(),
                     });
+                page(items, items_max, bytes_max)
+            }
+            Load::ReversePage {
+                before,
+                prefix,
+                which,
+                items_max,
+                bytes_max,
+            } => {
+                let all = self.matching(None, &prefix, &which).rev();
+                let rest = all.filter(|(key, _)| before.as_ref().is_none_or(|it| *key < it));
+                let items = rest.map(|(key, record)| Item {
+                    key: key.clone(),
+                    record: record.clone(),
+                });
                 page(items, items_max, bytes_max)
             }
             Load::Heads {
@@ -130,7 +146,7 @@ impl MemoryStore {
         after: Option<Key>,
         prefix: &'a str,
         filter: &'a ItemFilter,
-    ) -> impl Iterator<Item = (&'a Key, &'a Record)> {
+    ) -> impl DoubleEndedIterator<Item = (&'a Key, &'a Record)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.items.range((from, Bound::Unbounded));
         rest.filter(move |(key, record)| {

@@ -89,6 +89,7 @@ fn call(step: &Step<'_>) -> Option<Call> {
             prefix,
             after: Some(key),
             limit: 3,
+            ..PageRequest::default()
         }),
         4 => Call::Strong(StrongCall::Lock {
             key,

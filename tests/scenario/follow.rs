@@ -75,6 +75,7 @@ impl Follower {
                     prefix: self.prefix.clone(),
                     after: None,
                     limit: 1_000,
+                    ..PageRequest::default()
                 };
                 self.listing = changes.is_none().then_some((Vec::new(), page));
                 self.apply(changes.unwrap_or_default());

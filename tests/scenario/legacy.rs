@@ -44,6 +44,7 @@ fn scan(world: &mut World, at: usize, prefix: &str) -> Vec<String> {
             prefix: prefix.into(),
             after,
             limit: 1_000,
+            ..PageRequest::default()
         };
         let Ok(Reply::Page { items, next, .. }) = world.request(at, Call::ScanItems(page)) else {
             panic!("a page");

@@ -58,6 +58,7 @@ mod ring;
 mod rollback;
 mod room;
 mod safety;
+mod scan;
 mod schedule;
 mod slow_disk;
 mod strong;

@@ -44,6 +44,7 @@ pub fn readings(world: &mut World, at: usize, name: &str) -> Vec<(Stamp, u64)> {
         prefix: segment::prefix_of(name),
         after: Key::own(segment::LETTER).ok(),
         limit: 1_000,
+        ..PageRequest::default()
     };
     let Ok(Reply::Page { items, next, .. }) = world.request(at, Call::ScanItems(page)) else {
         panic!("the ring lists its segments");

@@ -217,6 +217,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Corrupt`].
+    // Long function: one arm for each kind of load.
     pub fn load(&self, disk: &Disk, load: &Load) -> Result<Loaded, StoreError> {
         match load {
             Load::Item(key) => {
@@ -243,6 +244,7 @@ impl Store {
                 });
                 Ok(listing::page(items, *items_max, *bytes_max))
             }
+            Load::ReversePage { .. } => unreachable!("no simulated client scans in reverse"),
             Load::Heads {
                 after,
                 prefix,

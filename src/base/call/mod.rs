@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-pub use bucket::{Consistency, Coverage, PageRequest, WriteOutcome};
+pub use bucket::{Consistency, Coverage, PageRequest, WriteOutcome, directed};
 pub use event::Event;
 pub use follow::{FollowRequest, Followed};
 pub use health::{EVERY_ITEM, Health, Overview, Risk};

@@ -17,12 +17,29 @@ pub enum Method {
     Scan,
 }
 
+/// The bounds and the order of a listing.
+#[derive(Debug, Default, Serialize, clap::Args)]
+pub struct Range {
+    /// List only the keys that sort after this one.
+    #[arg(long, value_name = "KEY")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after: Option<String>,
+    /// List only the keys that sort before this one.
+    #[arg(long, value_name = "KEY")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    before: Option<String>,
+    /// Start with the last key, and list in descending order.
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    reverse: bool,
+}
+
 #[derive(Serialize)]
 struct Params<'a> {
     prefix: &'a str,
     limit: usize,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    after: Option<&'a str>,
+    #[serde(flatten)]
+    range: &'a Range,
 }
 
 /// A cursor over the pages of a list or a scan.
@@ -31,7 +48,7 @@ pub struct Pages {
     method: Method,
     prefix: String,
     remaining: usize,
-    after: Option<String>,
+    range: Range,
     done: bool,
     /// Whether a board was offline for any page, so that items may be missing.
     pub degraded: bool,
@@ -44,10 +61,16 @@ impl Pages {
             method,
             prefix,
             remaining: limit.unwrap_or(usize::MAX),
-            after: None,
+            range: Range::default(),
             done: false,
             degraded: false,
         }
+    }
+
+    /// Restricts the cursor to a range.
+    #[must_use]
+    pub fn within(self, range: Range) -> Self {
+        Pages { range, ..self }
     }
 
     /// Fetches the items of the next page. Returns `None` after the last page.
@@ -64,7 +87,7 @@ impl Pages {
         let params = Params {
             prefix: &self.prefix,
             limit: self.remaining.min(limit::PAGE_ITEMS_MAX),
-            after: self.after.as_deref(),
+            range: &self.range,
         };
         let name = match self.method {
             Method::List => "list_items",
@@ -74,9 +97,13 @@ impl Pages {
         page.items.truncate(self.remaining);
         self.remaining -= page.items.len();
         self.degraded |= page.degraded == Some(true);
+        let cursor = match self.range.reverse {
+            true => &mut self.range.before,
+            false => &mut self.range.after,
+        };
         // A cursor that does not advance would request the same page forever.
-        self.done = page.next.is_none() || page.next == self.after;
-        self.after = page.next;
+        self.done = page.next.is_none() || page.next == *cursor;
+        *cursor = page.next;
         Ok(Some(page.items.into_iter().map(Into::into).collect()))
     }
 }

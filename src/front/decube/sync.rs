@@ -74,6 +74,7 @@ impl Deltas<'_> {
             prefix: request.prefix,
             after: request.after,
             limit: limit::PAGE_ITEMS_MAX,
+            ..PageRequest::default()
         };
         let (mut root, mut degraded) = (None, false);
         if page.after.is_none() {

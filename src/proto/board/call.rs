@@ -49,7 +49,10 @@ impl Calls {
         cx.arm(cx.now.time + timeout, Timer::RingCall(call));
         let after = match body {
             // These say nothing about the roster, and must work while this board's disk does not.
-            RingCall::Relay(_) | RingCall::List { .. } | RingCall::Differing { .. } => None,
+            RingCall::Relay(_)
+            | RingCall::List { .. }
+            | RingCall::ListReverse { .. }
+            | RingCall::Differing { .. } => None,
             _ => cx.roster_storing,
         };
         cx.send_after(to, &Message::RingCall { call, body }, after);

@@ -160,6 +160,7 @@ impl Cursor {
             prefix: self.prefix.clone(),
             after: Some(after),
             limit: limit.min(limit::PAGE_ITEMS_MAX),
+            ..PageRequest::default()
         };
         let items = match objects.ring.call(Call::ScanItems(request)).await? {
             Reply::Page { degraded: true, .. } if !self.accepts_degraded => {

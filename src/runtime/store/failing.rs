@@ -16,7 +16,7 @@ use super::reader::Reader;
 use super::{FreeSpaceLevels, Shared, THREAD_STACK_BYTES, format, large, shadow};
 use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply};
 use roundel_base::item::{Key, Record};
-use roundel_base::store::{ItemFilter, Load, Loaded, META_PROGRAM};
+use roundel_base::store::{Load, Loaded, META_PROGRAM};
 use roundel_base::sync::write_lock;
 use roundel_base::version::Stamp;
 use roundel_base::{limit, merge};
@@ -119,16 +119,14 @@ fn get(reader: &Reader, key: Key) -> Option<Reply> {
 }
 
 fn page(reader: &Reader, request: PageRequest, is_shown: bool) -> Option<Reply> {
-    let load = Load::Page {
-        which: ItemFilter::for_listing(request.after.as_ref()),
-        after: request.after,
-        prefix: request.prefix,
-        items_max: request.limit.clamp(1, limit::PAGE_ITEMS_MAX),
-        bytes_max: limit::PAGE_BYTES_MAX,
-    };
-    let Ok(Loaded::Page { mut items, next }) = reader.serve(load) else {
+    let Ok(Loaded::Page {
+        mut items,
+        mut next,
+    }) = reader.serve(request.load())
+    else {
         return None;
     };
+    request.clip(&mut items, &mut next);
     items.retain(|it| it.record.value.is_some());
     for Record { version, value } in items
         .iter_mut()

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use fjall::Keyspace;
 use tokio::sync::mpsc::UnboundedSender;
 
+use roundel_base::call::directed;
 use roundel_base::item::{Item, Key, Record};
 use roundel_base::limit;
 use roundel_base::object::StoreUsage;
@@ -31,7 +32,9 @@ const REPLIES_HELD_MAX: usize = 32;
 
 /// The record filter of [`Load::Page`] and [`Load::Heads`].
 struct Filter<'a> {
-    after: Option<&'a Key>,
+    /// The walk starts beyond this key.
+    cursor: Option<&'a Key>,
+    is_reverse: bool,
     prefix: &'a str,
     which: &'a ItemFilter,
 }
@@ -112,6 +115,7 @@ impl Reader {
         }
     }
 
+    // Long function: one arm for each kind of load.
     pub fn serve(&self, load: Load) -> Result<Loaded, StoreError> {
         if let Load::Probe(level) = load {
             let space = Space::new(self.path.clone(), self.levels);
@@ -137,16 +141,24 @@ impl Reader {
                 self.item(&db.items, &key, decode).map(Loaded::Head)
             }
             Load::Page {
-                after,
-                prefix,
-                which,
+                after: ref cursor,
+                ref prefix,
+                ref which,
+                items_max,
+                bytes_max,
+            }
+            | Load::ReversePage {
+                before: ref cursor,
+                ref prefix,
+                ref which,
                 items_max,
                 bytes_max,
             } => {
                 let wanted = Filter {
-                    after: after.as_ref(),
-                    prefix: &prefix,
-                    which: &which,
+                    cursor: cursor.as_ref(),
+                    is_reverse: matches!(load, Load::ReversePage { .. }),
+                    prefix,
+                    which,
                 };
                 self.page(&db.items, &wanted, items_max, bytes_max)
             }
@@ -158,7 +170,8 @@ impl Reader {
                 whole_max,
             } => {
                 let wanted = Filter {
-                    after: after.as_ref(),
+                    cursor: after.as_ref(),
+                    is_reverse: false,
                     prefix: &prefix,
                     which: &which,
                 };
@@ -300,8 +313,8 @@ impl Reader {
         Ok(Loaded::Heads { heads, next })
     }
 
-    /// Passes the matching records to `take` in key order, until it returns false for a full page.
-    /// Returns the key after which to continue, or `None` at the end.
+    /// Passes the matching records to `take` in order, until it returns false for a full page.
+    /// Returns the key beyond which to continue, or `None` at the end.
     fn walk(
         &self,
         items: &Keyspace,
@@ -313,13 +326,20 @@ impl Reader {
             ItemFilter::Own => [own, wanted.prefix.as_bytes()].concat(),
             _ => wanted.prefix.as_bytes().to_vec(),
         };
-        let after = wanted.after.map(Key::to_bytes);
-        let start = match after.as_deref() {
-            Some(after) if after >= &prefix[..] => Bound::Excluded(after),
-            _ => Bound::Included(&prefix[..]),
+        // No text contains this byte, so the end follows every key with the prefix.
+        let end = [&prefix, own].concat();
+        let cursor = wanted.cursor.map(Key::to_bytes);
+        let start = Bound::Included(&prefix[..]);
+        let range = match (cursor.as_deref(), wanted.is_reverse) {
+            (Some(before), true) if before <= &prefix[..] => return Ok(None),
+            (before, true) => (start, Bound::Excluded(before.unwrap_or(&end).min(&end))),
+            (Some(after), false) if after >= &prefix[..] => {
+                (Bound::Excluded(after), Bound::Unbounded)
+            }
+            (_, false) => (start, Bound::Unbounded),
         };
         let (mut last, mut examined) = (None, 0);
-        for guard in items.range::<&[u8], _>((start, Bound::Unbounded)) {
+        for guard in directed(items.range::<&[u8], _>(range), wanted.is_reverse) {
             let (name, record) = guard
                 .into_inner()
                 .map_err(|error| self.unreadable(&error))?;

@@ -159,6 +159,7 @@ impl ServiceRing {
             prefix: key.as_str().to_owned(),
             after: Some(key::before(key::BUCKETS)),
             limit: 1,
+            ..PageRequest::default()
         };
         let find = async |call| match self.0.board.call(call).await {
             Ok(Reply::Page { mut items, .. }) => Some(items.pop().filter(|item| item.key == key)),

@@ -193,6 +193,7 @@ impl Follower {
                 prefix: self.prefix.clone(),
                 after: self.after.clone(),
                 limit: limit::PAGE_ITEMS_MAX,
+                ..PageRequest::default()
             }),
         };
         match (calls.board().call(call).await, exact) {

@@ -88,6 +88,10 @@ params! {
         limit: Option<u64> = 1..=limit::PAGE_ITEMS_MAX as u64,
         /// a key
         after: Option<Key>,
+        /// a key
+        before: Option<Key>,
+        /// true: in descending order
+        reverse: Option<bool>,
     }
 }
 
@@ -159,7 +163,7 @@ pub struct Found<K = Key, V = Version> {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Page<I = Item> {
     pub items: Vec<I>,
-    /// The key after which the next page starts.
+    /// The `after` of the next page, or its `before` in reverse order.
     pub next: Option<String>,
     /// For a scan: whether a board was offline, so that items may be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -285,6 +289,8 @@ impl From<Listing> for PageRequest {
             prefix: params.prefix.0,
             after: params.after,
             limit: params.limit.map_or(limit::PAGE_ITEMS_MAX, |it| it as usize),
+            before: params.before,
+            is_reverse: params.reverse == Some(true),
         }
     }
 }

@@ -56,6 +56,7 @@ impl Segments {
                 prefix: format!("{}{prefix}", segment::LETTER),
                 after: Some(key::before(segment::LETTER)),
                 limit: FIRST_PAGE_ITEMS,
+                ..PageRequest::default()
             },
             prefix: prefix.to_owned(),
             is_exact: false,

@@ -108,6 +108,17 @@ pub enum RingCall {
         /// (`base/tree.rs`).
         held: Vec<[u8; 8]>,
     },
+    /// Like `List`, in descending key order. From protocol 11 on.
+    ListReverse {
+        /// Keys start with this.
+        prefix: String,
+        /// The lower bound of the scan. The page has own keys if this is one.
+        after: Option<Key>,
+        /// Keys come before this.
+        before: Option<Key>,
+        /// The maximum number of items.
+        limit: u32,
+    },
 }
 
 /// An operation on one key, for the board that coordinates it.

@@ -197,6 +197,13 @@ pub enum ClientOp {
         /// The bytes received so far.
         offset: u32,
     },
+    /// Lists the keys below a prefix in descending order. From protocol 11 on.
+    ListReverse {
+        /// Keys start with this.
+        prefix: String,
+        /// Keys come before this.
+        before: Option<Key>,
+    },
 }
 
 /// Identifies a reply that exceeds a frame. The leader keeps it for a few seconds.

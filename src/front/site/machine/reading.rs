@@ -148,6 +148,7 @@ impl<'a, R: Ring> Walk<'a, R> {
                 prefix: LETTER.to_owned(),
                 after: self.after.clone(),
                 limit: self.limit,
+                ..PageRequest::default()
             };
             let (items, next) = scan(self.ring, request).await?;
             // Ageing and purges leave long runs of tombstones.

@@ -50,6 +50,7 @@ pub(super) async fn list_keys(
         prefix: prefix.to_owned(),
         after: after.and_then(|after| Key::new(&after).ok()),
         limit: HEADS_MAX,
+        ..PageRequest::default()
     };
     let (items, next) = scan(ring, request).await?;
     let ordinary = items.into_iter().filter(|item| !is_strong(&item.key));

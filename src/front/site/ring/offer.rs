@@ -120,6 +120,7 @@ impl Sites<'_> {
                 prefix: prefix.to_owned(),
                 after: None,
                 limit: 1,
+                ..PageRequest::default()
             };
             if let Ok(Reply::Page { items, next, .. }) =
                 self.service.board().call(Call::ScanItems(request)).await

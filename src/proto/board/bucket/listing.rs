@@ -53,7 +53,7 @@ impl Bucket {
         call: u64,
         page: &PageRequest,
     ) {
-        cx.load(scan::page_load(page), LoadPurpose::PeerList { from, call });
+        cx.load(page.load(), LoadPurpose::PeerList { from, call });
     }
 
     pub(in crate::board) fn answer_list(

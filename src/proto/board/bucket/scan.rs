@@ -6,20 +6,31 @@
 //! makes the page `degraded`. With N replicas of each item, nothing is missed while fewer than N
 //! boards are offline. A page of own keys is `degraded` only if it could miss an acknowledged
 //! write.
+//!
+//! Replicas must send their tombstones, so one such round may yield few items or none. The scan
+//! then continues with larger rounds, until the page is full or [`FILL_TIME`] has passed.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::*;
-use crate::board::context::StrongPage;
-use roundel_base::call::{CallError, CallId, PageRequest, Reply};
+use crate::board::context::{Notice, StrongPage};
+use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability, directed};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
-use roundel_base::store::{ItemFilter, Load, Loaded, StoreError};
+use roundel_base::store::{Loaded, StoreError};
 use roundel_base::strong::is_strong;
 use roundel_base::strong::request::LeaseInfo;
+use roundel_base::time::Time;
 use roundel_wire::peer::{RingCall, RingReply};
+
+/// A scan starts no further round after this time, and returns the items that it has.
+const FILL_TIME: Duration = Duration::from_secs(1);
+/// Each round requests this many times the items of the one before. A few tombstones then cost
+/// little, and many take few rounds.
+const ROUND_GROWTH: usize = 16;
 
 /// The form in which a page lists its items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,16 +39,24 @@ pub(in crate::board) enum Form {
     Shown,
     /// The stored records, with tombstones and without strong keys.
     Stored,
+    /// Like `Shown`, for the items of this board alone. An error of the store fails the call.
+    Local,
 }
 
 #[derive(Debug)]
 struct Scan {
     call: CallId,
     form: Form,
+    /// The request of the current round.
     request: PageRequest,
+    /// The items that the caller wants at most.
+    limit: usize,
+    started: Time,
+    /// The boards to query, without those that have failed.
+    boards: Vec<Id>,
+    /// The items of the completed rounds.
+    items: Vec<Item>,
     waiting: BTreeSet<Id>,
-    /// Boards to query once the local page is loaded.
-    others: Vec<Id>,
     newest: BTreeMap<Key, Item>,
     /// Every reply is complete up to this key. `None` means to the end.
     horizon: Option<Key>,
@@ -60,16 +79,6 @@ pub(in crate::board) struct Scans {
     running: BTreeMap<u64, Scan>,
 }
 
-pub(super) fn page_load(request: &PageRequest) -> Load {
-    Load::Page {
-        after: request.after.clone(),
-        prefix: request.prefix.clone(),
-        which: ItemFilter::for_listing(request.after.as_ref()),
-        items_max: request.limit.clamp(1, limit::PAGE_ITEMS_MAX),
-        bytes_max: limit::PAGE_BYTES_MAX,
-    }
-}
-
 impl Bucket {
     pub(in crate::board) fn list(
         &mut self,
@@ -78,10 +87,12 @@ impl Bucket {
         page: PageRequest,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_store()?;
-        cx.load(page_load(&page), LoadPurpose::List(call));
+        let (id, boards) = (cx.out.next_id(), vec![cx.me]);
+        self.start_scan(cx, id, (call, Form::Local), &page, boards, (Some(0), false));
         Ok(None)
     }
 
+    /// Answers a call with a page of records that are set aside.
     pub(in crate::board) fn on_list_loaded(
         &mut self,
         cx: &mut Context,
@@ -89,8 +100,13 @@ impl Bucket {
         result: Result<Loaded, StoreError>,
     ) {
         let result = match result {
-            Ok(Loaded::Page { items, next }) => {
-                let (items, next) = to_page(cx, items, next, limit::PAGE_ITEMS_MAX, Form::Shown);
+            Ok(Loaded::Page {
+                items: records,
+                next,
+            }) => {
+                let mut items = Vec::new();
+                let next =
+                    fill_page(cx, &mut items, records, limit::PAGE_ITEMS_MAX, Form::Shown).or(next);
                 Ok(Reply::Page {
                     items,
                     next,
@@ -118,13 +134,26 @@ impl Bucket {
         boards: Vec<Id>,
         (spare, has_strong): (Option<usize>, bool),
     ) {
-        let voters = has_strong.then_some(VOTERS);
+        if page.is_reverse
+            && form != Form::Local
+            && let Some(outdated) = cx.outdated_member()
+        {
+            let reason = Unavailability::NeedsRelease(cx.name_of(&outdated));
+            return cx.out.answer(call, Err(reason.into()));
+        }
+        let limit = page.limit.clamp(1, limit::PAGE_ITEMS_MAX);
         let scan = Scan {
             call,
             form,
-            request: page.clone(),
-            waiting: boards.iter().copied().chain(voters).collect(),
-            others: boards.iter().copied().filter(|it| *it != cx.me).collect(),
+            request: PageRequest {
+                limit,
+                ..page.clone()
+            },
+            limit,
+            started: cx.now.time,
+            boards,
+            items: Vec::new(),
+            waiting: BTreeSet::new(),
             newest: BTreeMap::new(),
             horizon: None,
             spare,
@@ -133,17 +162,25 @@ impl Bucket {
             ordinary: Vec::new(),
             leased: BTreeMap::new(),
         };
+        self.start_round(cx, id, scan);
+    }
+
+    /// Loads the local page. The other boards are queried once it is loaded.
+    fn start_round(&mut self, cx: &mut Context, id: u64, mut scan: Scan) {
+        scan.waiting.extend(&scan.boards);
+        if scan.has_strong {
+            scan.waiting.insert(VOTERS);
+            let page = scan.request.clone();
+            cx.notify(Notice::StrongPageWanted { scan: id, page });
+        }
+        let load = scan.boards.contains(&cx.me).then(|| scan.request.load());
         self.scans.running.insert(id, scan);
-        match boards.contains(&cx.me) {
-            true => cx.load(page_load(page), LoadPurpose::ScanLocal(id)),
-            false => self.on_local_page(
-                cx,
-                id,
-                Ok(Loaded::Page {
-                    items: Vec::new(),
-                    next: None,
-                }),
-            ),
+        match load {
+            Some(load) => cx.load(load, LoadPurpose::ScanLocal(id)),
+            None => {
+                let (items, next) = (Vec::new(), None);
+                self.on_local_page(cx, id, Ok(Loaded::Page { items, next }));
+            }
         }
     }
 
@@ -154,35 +191,23 @@ impl Bucket {
         result: Result<Loaded, StoreError>,
     ) {
         let me = cx.me;
-        let page = match result {
-            Ok(Loaded::Page { items, next }) => Some((items, next)),
-            _ => None,
-        };
-        let Some(running) = self.scans.running.get_mut(&scan) else {
+        let Some(running) = self.scans.running.get(&scan) else {
             return;
         };
-        let local = page
-            .iter()
-            .flat_map(|(items, _)| items)
-            .map(listing::short_digest);
-        let local: Vec<[u8; 8]> = local.collect();
-        let until = page.as_ref().and_then(|(_, next)| next.clone());
-        let PageRequest {
-            prefix,
-            after,
-            limit,
-        } = running.request.clone();
-        let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX) as u32;
-        for other in std::mem::take(&mut running.others) {
-            let (prefix, after) = (prefix.clone(), after.clone());
-            let body = RingCall::Differing {
-                prefix,
-                after,
-                until: until.clone(),
-                limit,
-                held: local.clone(),
-            };
-            cx.call(&other, body, CallPurpose::List { scan });
+        let page = match result {
+            Ok(Loaded::Page { items, next }) => Some((items, next)),
+            Err(error) if running.form == Form::Local => {
+                cx.out
+                    .answer(running.call, Err(CallError::unavailable(error.to_string())));
+                self.scans.running.remove(&scan);
+                return;
+            }
+            _ => None,
+        };
+        let mut body = None;
+        for other in running.boards.iter().filter(|it| **it != me) {
+            let body = body.get_or_insert_with(|| peer_request(&running.request, page.as_ref()));
+            cx.call(other, body.clone(), CallPurpose::List { scan });
         }
         self.merge_page(cx, scan, me, page);
     }
@@ -216,7 +241,7 @@ impl Bucket {
         let page = page.map(|page| {
             if let Some(scan) = self.scans.running.get_mut(&scan) {
                 scan.ordinary = page.ordinary;
-                scan.leased = page.leased;
+                scan.leased.extend(page.leased);
             }
             (page.items, page.next)
         });
@@ -240,7 +265,9 @@ impl Bucket {
             Some((mut items, next)) => {
                 if let Some(last) = next {
                     scan.horizon = Some(match scan.horizon.take() {
-                        Some(horizon) => horizon.min(last),
+                        Some(horizon) => std::cmp::min_by(horizon, last, |one, other| {
+                            scan.request.compare(one, other)
+                        }),
                         None => last,
                     });
                 }
@@ -250,35 +277,87 @@ impl Bucket {
                 }
                 merge_items(&mut scan.newest, items);
             }
-            None => scan.spare = scan.spare.and_then(|spare| spare.checked_sub(1)),
+            None => {
+                scan.spare = scan.spare.and_then(|spare| spare.checked_sub(1));
+                scan.boards.retain(|board| *board != from);
+            }
         }
         if scan.waiting.is_empty()
             && let Some(mut scan) = self.scans.running.remove(&id)
         {
-            for key in std::mem::take(&mut scan.ordinary) {
-                let item = scan.old.remove_entry(&key);
-                scan.newest.extend(item);
+            match scan.end_round(cx) {
+                (Some(next), false) if cx.now.time.since(scan.started) < FILL_TIME => {
+                    scan.request.advance(next);
+                    scan.request.limit =
+                        limit::PAGE_ITEMS_MAX.min(scan.request.limit * ROUND_GROWTH);
+                    self.start_round(cx, id, scan);
+                }
+                (next, _) => {
+                    let reply = Reply::Page {
+                        items: scan.items,
+                        next,
+                        degraded: scan.spare.is_none(),
+                        leased: scan.leased,
+                    };
+                    cx.out.answer(scan.call, Ok(reply));
+                }
             }
-            let reply = scan.page(cx);
-            cx.out.answer(scan.call, Ok(reply));
         }
     }
 }
 
 impl Scan {
-    fn page(&mut self, cx: &Context) -> Reply {
-        let limit = self.request.limit.clamp(1, limit::PAGE_ITEMS_MAX);
-        let horizon = self.horizon.take();
-        let within = |item: &Item| horizon.as_ref().is_none_or(|horizon| item.key <= *horizon);
-        let items = std::mem::take(&mut self.newest).into_values();
-        let items = items.take_while(within).collect();
-        let (items, next) = to_page(cx, items, horizon, limit, self.form);
-        Reply::Page {
-            items,
-            next,
-            degraded: self.spare.is_none(),
-            leased: std::mem::take(&mut self.leased),
-        }
+    /// Adds the items of this round to the page. Returns the key at which to continue, and
+    /// whether the page is full.
+    fn end_round(&mut self, cx: &Context) -> (Option<Key>, bool) {
+        let mut old = std::mem::take(&mut self.old);
+        let ordinary = self.ordinary.drain(..);
+        self.newest
+            .extend(ordinary.filter_map(|key| old.remove_entry(&key)));
+        let (request, mut next) = (&self.request, self.horizon.take());
+        let is_within = |item: &Item| {
+            next.as_ref()
+                .is_none_or(|last| request.compare(&item.key, last).is_le())
+        };
+        let records = std::mem::take(&mut self.newest).into_values();
+        let mut records = directed(records, request.is_reverse)
+            .take_while(is_within)
+            .collect();
+        request.clip(&mut records, &mut next);
+        let rest = fill_page(cx, &mut self.items, records, self.limit, self.form);
+        let is_full = rest.is_some()
+            || self.items.len() == self.limit
+            // Another round of large values would mostly be discarded.
+            || self.items.iter().map(Item::bytes).sum::<usize>() >= limit::PAGE_BYTES_MAX / 2;
+        (rest.or(next), is_full)
+    }
+}
+
+/// Returns the request for another board's page, given this board's own.
+fn peer_request(request: &PageRequest, local: Option<&(Vec<Item>, Option<Key>)>) -> RingCall {
+    let PageRequest {
+        prefix,
+        after,
+        before,
+        limit,
+        is_reverse,
+    } = request.clone();
+    let limit = limit as u32;
+    if is_reverse {
+        return RingCall::ListReverse {
+            prefix,
+            after,
+            before,
+            limit,
+        };
+    }
+    let held = local.iter().flat_map(|(items, _)| items);
+    RingCall::Differing {
+        prefix,
+        after,
+        until: local.and_then(|(_, next)| next.clone()),
+        limit,
+        held: held.map(listing::short_digest).collect(),
     }
 }
 
@@ -305,20 +384,22 @@ fn merge_items(merged: &mut BTreeMap<Key, Item>, items: Vec<Item>) {
     }
 }
 
-/// Converts sorted records to a page of at most `limit` items. Returns it with the key to continue
-/// after, which is `next` if all fit.
-fn to_page(
+/// Adds sorted records to a page of at most `limit` items. If not all fit, returns the key at which
+/// to continue.
+fn fill_page(
     cx: &Context,
+    items: &mut Vec<Item>,
     records: Vec<Item>,
-    next: Option<Key>,
     limit: usize,
     form: Form,
-) -> (Vec<Item>, Option<Key>) {
-    let (mut items, mut bytes, mut last) = (Vec::with_capacity(records.len().min(limit)), 0, None);
+) -> Option<Key> {
+    let mut bytes: usize = items.iter().map(Item::bytes).sum();
+    let mut last = items.last().map(|item| item.key.clone());
+    items.reserve(records.len().min(limit));
     for mut item in records {
         let Record { version, value } = &mut item.record;
         let is_listed = match form {
-            Form::Shown => {
+            Form::Shown | Form::Local => {
                 *value = value.take().map(|value| merge::shown(value, version));
                 value.is_some() && !cx.is_expired(version)
             }
@@ -328,11 +409,11 @@ fn to_page(
         if is_listed {
             bytes += item.bytes();
             if items.len() >= limit || (!items.is_empty() && bytes > limit::PAGE_BYTES_MAX) {
-                return (items, last);
+                return last;
             }
             items.push(item);
         }
         last = Some(key);
     }
-    (items, next)
+    None
 }

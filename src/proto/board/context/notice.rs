@@ -172,6 +172,8 @@ pub(in crate::board) enum Notice {
     HandoffDone,
     /// Scan the ring on this board's own behalf.
     Scan { call: CallId, page: PageRequest },
+    /// A scan needs the strong keys of this page.
+    StrongPageWanted { scan: u64, page: PageRequest },
     /// The strong keys for a scan's page, or `None` if no voter could provide them.
     StrongPage { scan: u64, page: Option<StrongPage> },
     /// Some blocks of files may be unused, such as one that a handoff has copied back.

@@ -21,6 +21,7 @@ fn page(prefix: String, after: Option<Key>, limit: u32) -> PageRequest {
         prefix,
         after,
         limit: limit as usize,
+        ..PageRequest::default()
     }
 }
 
@@ -296,6 +297,20 @@ impl Board {
                 limit,
             } => {
                 let page = page(prefix, after, limit);
+                self.bucket.load_list(cx, from, call, &page);
+                return;
+            }
+            RingCall::ListReverse {
+                prefix,
+                after,
+                before,
+                limit,
+            } => {
+                let page = PageRequest {
+                    before,
+                    is_reverse: true,
+                    ..page(prefix, after, limit)
+                };
                 self.bucket.load_list(cx, from, call, &page);
                 return;
             }

@@ -206,6 +206,7 @@ impl Board {
                     self.cx.out.answer(call, Err(error));
                 }
             }
+            Notice::StrongPageWanted { scan, page } => self.strong.scan_page(cx, scan, page),
             Notice::StrongPage { scan, page } => {
                 self.bucket.on_strong_page(cx, scan, page);
             }

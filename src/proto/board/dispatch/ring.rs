@@ -83,9 +83,6 @@ impl Board {
             };
             let (cx, bucket) = (&mut self.cx, &mut self.bucket);
             bucket.start_scan(cx, id, (call, form), &page, boards, (spare, has_strong));
-            if has_strong {
-                self.strong.scan_page(cx, id, page);
-            }
         }
         Ok(None)
     }

@@ -80,11 +80,18 @@ impl Strong {
     /// Requests the strong keys for a page of a scan. They arrive as [`Notice::StrongPage`].
     pub(in crate::board) fn scan_page(&mut self, cx: &mut Context, scan: u64, page: PageRequest) {
         let is_below = page.prefix.starts_with(PREFIX);
-        let op = ClientOp::Watch {
-            prefix: if is_below { page.prefix } else { PREFIX.into() },
-            since: None,
-            after: page.after,
-            wait_ms: 0,
+        let prefix = if is_below { page.prefix } else { PREFIX.into() };
+        let op = match page.is_reverse {
+            true => ClientOp::ListReverse {
+                prefix,
+                before: page.before,
+            },
+            false => ClientOp::Watch {
+                prefix,
+                since: None,
+                after: page.after,
+                wait_ms: 0,
+            },
         };
         let submission = Submission::internal(ReplyKind::Scan(scan), op, SCAN_TIMEOUT);
         if self.check_merged(cx).is_err() || self.submit(cx, submission).is_err() {

@@ -134,14 +134,17 @@ impl DryRun {
     pub fn overlay_page(&self, page: &PageRequest, items: &mut Vec<Item>, next: &mut Option<Key>) {
         items.retain(|item| !self.keys.contains(&item.key));
         let own = self.keys_in(page);
-        let own = own.filter(|key| next.as_ref().is_none_or(|last| *key <= last));
+        let own = own.filter(|key| {
+            next.as_ref()
+                .is_none_or(|last| page.compare(key, last).is_le())
+        });
         items.extend(own.filter_map(|key| {
             let (value, revision) = self.state.get(key)?;
             let (key, version, value) = (key.clone(), revision.into(), Some(value.clone()));
             let record = Record { version, value };
             Some(Item { key, record })
         }));
-        items.sort_by(|one, other| one.key.cmp(&other.key));
+        items.sort_by(|one, other| page.compare(&one.key, &other.key));
         let mut bytes = 0;
         let fitting = items.iter().take(page.limit).take_while(|item| {
             bytes += item.bytes();
@@ -165,10 +168,7 @@ impl DryRun {
     }
 
     fn keys_in<'a>(&'a self, page: &'a PageRequest) -> impl Iterator<Item = &'a Key> {
-        let keys = self.keys.iter();
-        keys.filter(|key| {
-            key.as_str().starts_with(&page.prefix) && Some(*key) > page.after.as_ref()
-        })
+        self.keys.iter().filter(|key| page.contains(key))
     }
 
     fn get(&self, key: &Key) -> Result<Reply, CallError> {
@@ -286,6 +286,7 @@ mod tests {
             prefix,
             after,
             limit,
+            ..PageRequest::default()
         };
         let mut pages = Vec::new();
         for _ in 0..10 {

@@ -14,6 +14,7 @@ pub(super) fn request_page(cx: &mut Context, after: Option<Key>) -> CallId {
         prefix: PREFIX.into(),
         after,
         limit: limit::PAGE_ITEMS_MAX,
+        ..PageRequest::default()
     };
     cx.notify(Notice::Scan { call, page });
     call

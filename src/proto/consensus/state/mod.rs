@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use roundel_base::call::{PageRequest, directed};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
@@ -227,8 +228,21 @@ impl State {
     /// Returns a page of the keys below a prefix, starting after `after`. It has own keys if and
     /// only if `after` is one, which no client can name.
     pub fn page(&self, prefix: &str, after: Option<&Key>, bytes_max: usize) -> WatchPage {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rest = self.items.range::<Key, _>((from, Bound::Unbounded));
+        let request = PageRequest {
+            prefix: prefix.into(),
+            after: after.cloned(),
+            ..PageRequest::default()
+        };
+        self.list(&request, bytes_max)
+    }
+
+    /// Like [`Self::page`], in either direction. Only the bound at which the page starts applies.
+    pub fn list(&self, request: &PageRequest, bytes_max: usize) -> WatchPage {
+        let (prefix, after) = (&request.prefix, request.after.as_ref());
+        let rest = directed(
+            self.items.range::<Key, _>(remaining(request)),
+            request.is_reverse,
+        );
         let mut bytes = 0;
         let mut items: Vec<(Key, Option<Value>, Revision)> = Vec::new();
         let mut next = None;
@@ -254,7 +268,7 @@ impl State {
             since: self.revision,
             next,
         };
-        self.add_ordinary(&mut page, prefix, after);
+        self.add_ordinary(&mut page, request);
         page
     }
 
@@ -478,4 +492,15 @@ impl State {
         let granted = self.leases.values().filter(|it| it.key().is_none());
         assert_eq!(granted.count(), self.grants.len(), "each grant has its id");
     }
+}
+
+/// Returns the keys from the start of a page on.
+fn remaining(request: &PageRequest) -> (Bound<&Key>, Bound<&Key>) {
+    let (after, before) = match request.is_reverse {
+        true => (None, request.before.as_ref()),
+        false => (request.after.as_ref(), None),
+    };
+    [after, before]
+        .map(|key| key.map_or(Bound::Unbounded, Bound::Excluded))
+        .into()
 }

@@ -1,8 +1,7 @@
 //! Keys of an older release that did not fit into the strong keys. They stay ordinary items until a
 //! client puts or removes them, and only their names are recorded here.
 
-use std::ops::Bound;
-
+use roundel_base::call::{PageRequest, directed};
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{LeaseBinding, Revision, Step, WatchPage};
 
@@ -61,20 +60,23 @@ impl State {
 
     /// Adds the ordinary keys in a page's range to the page. If there are too many, the page ends
     /// early.
-    pub(super) fn add_ordinary(&self, page: &mut WatchPage, prefix: &str, after: Option<&Key>) {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let to = page.next.as_ref();
-        let to = to.map_or(Bound::Unbounded, Bound::Included);
-        let names = self.ordinary.range::<Key, _>((from, to));
-        let names = names.map(|(key, _)| key);
-        let names = names.filter(|key| key.as_str().starts_with(prefix));
+    pub(super) fn add_ordinary(&self, page: &mut WatchPage, request: &PageRequest) {
+        let is_within = |key: &Key, last: &Option<Key>| {
+            last.as_ref()
+                .is_none_or(|last| request.compare(key, last).is_le())
+        };
+        let end = page.next.clone();
+        let names = self.ordinary.range::<Key, _>(super::remaining(request));
+        let names = directed(names, request.is_reverse).map(|(key, _)| key);
+        let names = names.take_while(|key| is_within(key, &end));
+        let names = names.filter(|key| key.as_str().starts_with(&request.prefix));
         let mut bytes = 0;
         for name in names {
             bytes += name.as_str().len();
             if page.ordinary.len() == PAGE_NAMES_MAX || bytes > PAGE_NAMES_BYTES_MAX {
                 let last = page.ordinary.last().cloned();
-                page.items.retain(|(key, ..)| Some(key) <= last.as_ref());
-                page.leased.retain(|key, _| Some(key) <= last.as_ref());
+                page.items.retain(|(key, ..)| is_within(key, &last));
+                page.leased.retain(|key, _| is_within(key, &last));
                 page.next = last;
                 return;
             }

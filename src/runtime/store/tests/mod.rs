@@ -358,6 +358,36 @@ fn pages_follow_prefix_start_and_both_limits() {
 }
 
 #[test]
+fn reverse_pages_start_at_the_end_of_the_prefix() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::open(temp.path());
+    let names = ["a", "b/", "b/1", "b/é", "b0"];
+    let puts = names.iter().map(|name| put(name, 1, "1"));
+    fixture.commit(puts.collect()).unwrap();
+    for (prefix, before, expected, is_last) in [
+        ("", None, "b0 b/é", false),
+        ("b/", None, "b/é b/1", false),
+        ("b/", Some("x"), "b/é b/1", false),
+        ("b/", Some("b/é"), "b/1 b/", true),
+        ("b/", Some("b/"), "", true),
+        ("b/", Some("a"), "", true),
+    ] {
+        let load = Load::ReversePage {
+            before: before.map(key),
+            prefix: prefix.into(),
+            which: ItemFilter::Client,
+            items_max: 2,
+            bytes_max: 1_000,
+        };
+        let Ok(Loaded::Page { items, next }) = fixture.load(load) else {
+            panic!("expected a page");
+        };
+        let names = Vec::from_iter(items.iter().map(|item| item.key.as_str()));
+        assert_eq!((&*names.join(" "), next.is_none()), (expected, is_last));
+    }
+}
+
+#[test]
 fn restart_keeps_items_tombstones_metas_counts_and_the_high_water_mark() {
     let temp = tempfile::tempdir().unwrap();
     let mut fixture = Fixture::open(temp.path());

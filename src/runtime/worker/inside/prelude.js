@@ -165,13 +165,9 @@
     /** A page of the ring's items, in key order: {items: [{key, value, version}], next}. */
     list(prefix, options) {
       let page = result('scan_items', { ...options, prefix });
-      // A scan counts keys that were removed, so a page may have nothing else.
+      // A scan that meets only removed keys for a second returns an empty page.
       while (page.items.length === 0 && page.next) {
-        page = result('scan_items', { prefix, after: page.next });
-      }
-      if (page.items.length > options?.limit) {
-        page.items.length = options.limit;
-        page.next = page.items[options.limit - 1].key;
+        page = result('scan_items', { ...options, prefix, [options?.reverse ? 'before' : 'after']: page.next });
       }
       for (let place = 0; place < page.items.length; place += 1) {
         const item = page.items[place];

@@ -62,17 +62,24 @@ impl Service {
     }
 
     async fn list_keys(&self, query: &str, context: &CallContext) -> Result<Answer, Failure> {
-        let page = page_request(query)?;
-        let (prefix, limit) = (form::encode(&page.prefix), page.limit);
-        let reply = self.call_as(context, Call::ScanItems(page)).await?;
+        let names = ["prefix", "after", "before", "reverse", "limit"];
+        let mut request = Query::parse(query, &names)?.page()?;
+        let reply = self
+            .call_as(context, Call::ScanItems(request.clone()))
+            .await?;
         let page = bucket::page(reply)?;
         let text = String::from(Box::<str>::from(encode_result(&page)?));
         let answer = as_data(Answer::json(200, text));
         let Some(next) = page.next else {
             return Ok(answer);
         };
-        let next = form::encode(next.as_str());
-        let link = format!("</kv/?prefix={prefix}&after={next}&limit={limit}>; rel=\"next\"");
+        request.advance(key_of(&next)?);
+        let mut link = format!("</kv/?prefix={}", form::encode(&request.prefix));
+        for (name, key) in [("after", request.after), ("before", request.before)] {
+            link.extend(key.map(|key| format!("&{name}={}", form::encode(key.as_str()))));
+        }
+        link.extend(request.is_reverse.then_some("&reverse=true"));
+        link += &format!("&limit={}>; rel=\"next\"", request.limit);
         Ok(answer.with("Link", link))
     }
 
@@ -254,6 +261,25 @@ impl Query {
         number.map_err(|rule| Failure::params(format!("parameter '{name}' must be {rule}")))
     }
 
+    fn page(&self) -> Result<PageRequest, Failure> {
+        let key = |name| {
+            self.get(name)
+                .filter(|it| !it.is_empty())
+                .map(key_of)
+                .transpose()
+        };
+        let limit = self.number("limit", limit::PAGE_ITEMS_MAX as u64)?;
+        let is_reverse = self.get("reverse").map_or(Ok(false), str::parse);
+        Ok(PageRequest {
+            prefix: key("prefix")?.map(String::from).unwrap_or_default(),
+            after: key("after")?,
+            before: key("before")?,
+            limit: limit.map_or(limit::PAGE_ITEMS_MAX, |limit| limit as usize),
+            is_reverse: is_reverse
+                .map_err(|_| Failure::params("parameter 'reverse' must be true or false"))?,
+        })
+    }
+
     fn consistency(&self) -> Result<Consistency, Failure> {
         match self.get("consistency") {
             None | Some("quorum") => Ok(Consistency::Quorum),
@@ -276,21 +302,9 @@ impl From<FormError> for Failure {
     }
 }
 
-/// Parses the query of a listing.
+/// Parses the query of a listing in ascending order.
 pub fn page_request(query: &str) -> Result<PageRequest, Failure> {
-    let query = Query::parse(query, &["prefix", "after", "limit"])?;
-    let prefix = query.get("prefix").unwrap_or_default();
-    if !prefix.is_empty() {
-        key_of(prefix)?;
-    }
-    let after = query.get("after").filter(|after| !after.is_empty());
-    let limit = query.number("limit", limit::PAGE_ITEMS_MAX as u64)?;
-    let limit = limit.map_or(limit::PAGE_ITEMS_MAX, |limit| limit as usize);
-    Ok(PageRequest {
-        prefix: prefix.to_owned(),
-        after: after.map(key_of).transpose()?,
-        limit,
-    })
+    Query::parse(query, &["prefix", "after", "limit"])?.page()
 }
 
 /// Checks the length of a key.

@@ -132,6 +132,7 @@ fn strong_variant(body: &strong::Body) -> u8 {
             ClientOp::Queue { .. } => 29,
             ClientOp::Etcd(_) => 31,
             ClientOp::Chunk { .. } => 32,
+            ClientOp::ListReverse { .. } => 40,
         },
         Body::Told { told, .. } => match **told {
             ClientReply::Done { .. } => 15,
@@ -186,6 +187,7 @@ fn ring_call_variant(call: &RingCall) -> u8 {
         RingCall::Operate(_) => 7,
         RingCall::Count { .. } => 8,
         RingCall::Differing { .. } => 9,
+        RingCall::ListReverse { .. } => 10,
     }
 }
 
@@ -212,7 +214,7 @@ fn every_variant_is_generated() {
     let drawn: std::collections::BTreeSet<_> = (0..20_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 15 + 4 + 3 + 2 + 2 + 3 + 3 + 1,
+        18 + 9 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 36 + 15 + 3 + 1 + 15 + 4 + 3 + 2 + 2 + 3 + 3 + 1,
         "{drawn:?}"
     );
 }

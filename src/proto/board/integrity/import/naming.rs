@@ -102,6 +102,7 @@ impl Naming {
                 prefix,
                 after,
                 limit,
+                ..PageRequest::default()
             })
         };
         let put = |end| Call::Put {

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use roundel_base::call::PageRequest;
 use roundel_base::limit;
 use roundel_base::strong::etcd::{EtcdCall, EtcdResult};
 use roundel_base::strong::request::{Request, Revision};
@@ -133,6 +134,15 @@ impl Leader {
             ClientOp::Renew(_) => return self.renew(lx, pending),
             ClientOp::Etcd(_) => return self.serve_etcd_read(lx, pending),
             ClientOp::Figures => ClientReply::Figures(lx.voter.stats()),
+            ClientOp::ListReverse { prefix, before } => {
+                let page = PageRequest {
+                    prefix: prefix.clone(),
+                    before: before.clone(),
+                    is_reverse: true,
+                    ..PageRequest::default()
+                };
+                ClientReply::Seen(lx.voter.state.list(&page, limit::PAGE_BYTES_MAX))
+            }
             ClientOp::Watch {
                 prefix,
                 since,

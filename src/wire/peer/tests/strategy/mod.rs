@@ -302,6 +302,14 @@ fn ring_call() -> impl Strategy<Value = RingCall> {
                 limit,
             }
         }),
+        (text(40), option::of(key()), option::of(key()), any::<u32>()).prop_map(
+            |(prefix, after, before, limit)| RingCall::ListReverse {
+                prefix,
+                after,
+                before,
+                limit
+            }
+        ),
         bytes(300).prop_map(RingCall::Relay),
         (id(), any::<u32>()).prop_map(|(board, generation)| RingCall::GiveUp { board, generation }),
         (any::<[u8; 16]>(), chord_request()).prop_map(|(cluster, request)| RingCall::Ask {

@@ -182,6 +182,8 @@ fn client_op() -> impl Strategy<Value = ClientOp> {
         }),
         revision().prop_map(ClientOp::Renew),
         Just(ClientOp::Figures),
+        (text(40), option::of(key()))
+            .prop_map(|(prefix, before)| ClientOp::ListReverse { prefix, before }),
         etcd::call().prop_map(ClientOp::Etcd),
         (etcd::large_reply(), any::<u32>())
             .prop_map(|(reply, offset)| ClientOp::Chunk { reply, offset }),
