@@ -118,6 +118,8 @@ struct Rule {
     is_parallel: bool,
     /// When the rule's queue last overflowed, on any board.
     overflowed: Option<Time>,
+    /// When the rule was last found to be behind, on any board.
+    behind: Option<Time>,
     /// When a postponed run was last recorded.
     postponed: Option<Time>,
     skipped: u64,
@@ -305,6 +307,11 @@ impl Scheduler {
                 self.on_delay_states(now, from, number, states, ring);
             }
             wire::ScheduleMessage::Blocked { number } => self.on_blocked(now, number, ring),
+            wire::ScheduleMessage::Behind(name) => {
+                if let Some(rule) = self.rules.get_mut(&name) {
+                    rule.behind = Some(now.time);
+                }
+            }
             wire::ScheduleMessage::Overflowed(name) => {
                 if let Some(rule) = self.rules.get_mut(&name) {
                     rule.overflowed = Some(now.time);
@@ -409,6 +416,7 @@ impl Scheduler {
             backoff: Streaks::default(),
             is_parallel: false,
             overflowed: None,
+            behind: None,
             postponed: None,
             skipped: 0,
             last_started: None,

@@ -10,8 +10,18 @@ use roundel_base::time::Now;
 const MINUTE_MS: u64 = 60_000;
 /// An overflow is reported for this long, so that one at night is seen the next day.
 const OVERFLOW_TIME: Duration = Duration::from_secs(24 * 3_600);
+/// A lag is reported for this long. It is checked again after each run, which may take a minute.
+const BEHIND_TIME: Duration = Duration::from_secs(90);
 
 impl Scheduler {
+    /// The triggers that are behind on some board.
+    pub fn behind(&self, now: Now) -> impl Iterator<Item = &str> {
+        let is_recent = move |at| now.time.since(at) < BEHIND_TIME;
+        let rules = self.rules.iter();
+        let recent = rules.filter(move |(_, it)| it.behind.is_some_and(is_recent));
+        recent.map(|(name, _)| name.as_str())
+    }
+
     /// The triggers whose queue has recently overflowed on some board.
     pub fn overflowed(&self, now: Now) -> impl Iterator<Item = &str> {
         let is_recent = move |at| now.time.since(at) < OVERFLOW_TIME;

@@ -76,6 +76,8 @@ pub enum ScheduleMessage {
         /// One delay, or all that the sender knows.
         states: Vec<DelayState>,
     },
+    /// This trigger has fallen behind on the sender. From protocol 11 on.
+    Behind(String),
 }
 
 /// A key that was written or removed.

@@ -203,6 +203,7 @@ fn software() -> Vec<Problem> {
     ];
     let scripts = [
         Script::Fails { name: "lamp".into(), failures: 5, wait: Duration::from_secs(60) },
+        Script::FallsBehind("lamp".into()),
         Script::DropsChanges("lamp".into()),
         Script::NamesUnknown(vec![("lamp".into(), "switch".into())]),
         Script::NamesTaken(vec!["get_health".into()]),

@@ -14,6 +14,8 @@ pub enum Script {
         failures: u32,
         wait: Duration,
     },
+    /// The runs of this trigger start late, or its queue is half full.
+    FallsBehind(String),
     /// The queue of this trigger was full.
     DropsChanges(String),
     /// Each pair is a definition and the name that it lacks.
@@ -23,6 +25,7 @@ pub enum Script {
 }
 
 impl Script {
+    // Long function: one arm for each problem.
     pub(super) fn describe(&self, _: Reader<'_>) -> Alert {
         let alert = match self {
             Script::Fails {
@@ -46,6 +49,23 @@ impl Script {
                     "script_fails",
                     K::Script,
                     format!("ScriptFails {name}"),
+                    wording,
+                )
+            }
+            Script::FallsBehind(name) => {
+                let wording = Wording::new(
+                    format!("Trigger {name:?} is falling behind"),
+                    "Write less often, or make its method faster.",
+                    format!(
+                        "Changes wait for 30 s or more, or its queue is half full. A full queue \
+                         drops changes. `roundel script log {name}` shows its runs. This message \
+                         clears 90 s after it has caught up."
+                    ),
+                );
+                Alert::new(
+                    "trigger_behind",
+                    K::Script,
+                    format!("TriggerBehind {name}"),
                     wording,
                 )
             }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use self::sweep::Sweep;
 use super::context::{Context, Notice, Phase, StorePurpose, Timer};
+use crate::migrate::hello::is_last_release;
 use crate::ring::Pointers;
 use crate::schedule::{Output, Ring, Scheduler};
 use roundel_base::call::{Call, CallError, CallId, Reply};
@@ -60,7 +61,7 @@ impl Ring for ReplicaLookup<'_> {
 const FAILURES_REPORTED: u32 = 3;
 
 impl Scheduling {
-    /// Returns the problems of rules that fail repeatedly or whose queue has overflowed.
+    /// Returns the problems of rules that fail repeatedly, are behind or have dropped changes.
     pub(super) fn problems(&self, now: Now) -> impl Iterator<Item = Problem> {
         let views = self.machine.views(now).into_iter();
         let failing = views.filter(|view| view.failures >= FAILURES_REPORTED);
@@ -70,7 +71,9 @@ impl Scheduling {
             wait: Duration::from_millis(view.waits_ms.unwrap_or_default()),
         });
         let overflowed = self.machine.overflowed(now);
+        let behind = self.machine.behind(now);
         failing
+            .chain(behind.map(|name| Script::FallsBehind(name.to_owned())))
             .chain(overflowed.map(|name| Script::DropsChanges(name.to_owned())))
             .map(Problem::from)
     }
@@ -232,6 +235,8 @@ impl Scheduling {
         }
         while let Some(output) = self.machine.poll() {
             match output {
+                Output::Send(to, Wire::Behind(_))
+                    if cx.roster_contact(&to).is_none_or(is_last_release) => {}
                 Output::Send(to, message) => send(cx, &to, message),
                 Output::Answer(call) => cx.out.answer(call, Ok(Reply::Done)),
                 Output::Expire(name, version) => cx.notify(Notice::TimerFinished { name, version }),

@@ -340,6 +340,7 @@ impl Scheduler {
             let sibling = self.oldest_sibling(&run_key);
             next = sibling.or_else(|| self.next_ready(&run_key.name));
         }
+        self.check_lag(now, &run_key.name);
     }
 
     fn advance(&mut self, now: Now, run_key: &RunKey, ring: &mut dyn Ring) {

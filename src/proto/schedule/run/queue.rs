@@ -31,8 +31,10 @@ const RUN_KEYS_MAX: usize = (FULL_QUEUES_MAX + 1) * TRIGGER_RUNS_MAX;
 const PARALLEL_RUNS_MAX: usize = 4;
 /// A change that another board has blocked is tried again after this.
 const BLOCKED_TIME: Duration = Duration::from_millis(250);
-/// The other boards are notified of a trigger's overflow at most this often.
-const OVERFLOW_NOTICE_TIME: Duration = Duration::from_secs(10);
+/// The other boards are notified of a trigger's overflow or lag at most this often.
+const NOTICE_TIME: Duration = Duration::from_secs(10);
+/// A trigger is behind if the next run in its queue has waited this long.
+const LAG_MAX: Duration = Duration::from_secs(30);
 
 /// The entries and bytes that runs occupy in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -128,13 +130,45 @@ impl Scheduler {
         let Some(rule) = self.rules.get_mut(&run_key.name) else {
             return;
         };
-        let is_recent = |at: Time| now.time.since(at) < OVERFLOW_NOTICE_TIME;
+        let is_recent = |at: Time| now.time.since(at) < NOTICE_TIME;
         if rule.overflowed.is_some_and(is_recent) {
             return;
         }
         rule.overflowed = Some(now.time);
         for id in self.peers() {
             self.send(id, wire::ScheduleMessage::Overflowed(run_key.name.clone()));
+        }
+    }
+
+    /// Notifies all boards if a trigger is behind: its runs start late, or half of the room for
+    /// them is taken. A sweep is paced, so its runs may wait.
+    pub(super) fn check_lag(&mut self, now: Now, name: &str) {
+        let Some(queue) = self.queues.get(name) else {
+            return;
+        };
+        // A change that waits for an earlier one of its key is not ready, and follows it directly.
+        let successors = self.local_runs(name).flat_map(|active| {
+            let runs = self.runs.range(active..).take(2);
+            runs.filter(|(it, _)| it.name == active.name && it.key() == active.key())
+        });
+        let first = queue.ready.first().and_then(|(_, it)| self.runs.get(it));
+        let waiting = successors.map(|(_, run)| run).chain(first);
+        let waiting = waiting.filter_map(|run| run.next.as_ref());
+        let waiting = waiting.filter(|it| !matches!(it.cause, Cause::Sweep { .. }));
+        let oldest = waiting.map(|it| it.since).min();
+        let is_late = oldest.is_some_and(|since| now.time.since(since) >= LAG_MAX);
+        let is_half_full = !queue.load.has_room(queue.load, 1)
+            || oldest.is_some() && !self.load.has_room(self.load, FULL_QUEUES_MAX);
+        if (is_late || is_half_full)
+            && let Some(rule) = self.rules.get_mut(name)
+            && rule
+                .behind
+                .is_none_or(|at| now.time.since(at) >= NOTICE_TIME)
+        {
+            rule.behind = Some(now.time);
+            for id in self.peers() {
+                self.send(id, wire::ScheduleMessage::Behind(name.to_owned()));
+            }
         }
     }
 

@@ -285,6 +285,29 @@ fn a_parallel_method_runs_four_keys_at_a_time_and_one_change_of_each() {
 }
 
 #[test]
+fn a_trigger_that_falls_behind_is_reported_before_it_drops_and_until_it_catches_up() {
+    let behind = |world: &World| {
+        let boards = world.boards.iter().enumerate();
+        let views = boards.map(|(index, it)| it.scheduler.behind(world.clock(index)).count());
+        views.sum::<usize>()
+    };
+    // Runs that keep up, runs that start late, and queues that are half full of runs or of bytes.
+    for (changes, bytes, run_ms, wait_ms, reports) in [
+        (20, 1, 1_000, 35_000, 0),
+        (60, 1, 1_000, 35_000, BOARDS),
+        (600, 1, 5, 500, BOARDS),
+        (3, 500_000, 5, 500, BOARDS),
+    ] {
+        let mut world = calm(each(false), run_ms, |_, _, _| RunOutcome::Done);
+        (0..changes).for_each(|_| _ = world.put(0, "2", bytes));
+        world.run_for(wait_ms);
+        assert_eq!(behind(&world), reports, "{changes} changes");
+        world.run_for(130_000);
+        assert_eq!((world.ran("t").len(), behind(&world)), (changes, 0));
+    }
+}
+
+#[test]
 fn a_full_queue_drops_the_newest_changes_and_every_board_reports_it() {
     for (bytes, fit) in [(1, run::TRIGGER_RUNS_MAX), (500_000, 4)] {
         let mut world = calm(each(false), 5, |_, _, _| RunOutcome::Done);

@@ -147,6 +147,7 @@ fn schedule_message() -> impl Strategy<Value = ScheduleMessage> {
         ),
         any::<u64>().prop_map(|number| ScheduleMessage::Blocked { number }),
         text(12).prop_map(ScheduleMessage::Overflowed),
+        text(12).prop_map(ScheduleMessage::Behind),
         (any::<Option<u64>>(), vec(delay_state(), 0..3))
             .prop_map(|(number, states)| ScheduleMessage::Delays { number, states }),
     ]
