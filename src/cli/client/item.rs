@@ -35,19 +35,23 @@ pub(crate) struct TypedItem {
     version: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ttl_s: Option<u64>,
+    /// The deadline of an ordinary value, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) locked: bool,
 }
 
 impl TypedItem {
     /// The names of the members in JSON.
-    pub(crate) const MEMBERS: [&str; 7] = [
+    pub(crate) const MEMBERS: [&str; 8] = [
         "key",
         "value",
         "value_base64",
         "type",
         "version",
         "ttl_s",
+        "expires_ms",
         "locked",
     ];
 
@@ -88,6 +92,7 @@ impl From<Item<Text>> for TypedItem {
             kind: item.kind.map(Value::from),
             version: item.version,
             ttl_s: item.ttl_s.map(u64::from),
+            expires_ms: item.expires_ms,
             locked: item.locked,
         }
     }

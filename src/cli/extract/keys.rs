@@ -14,16 +14,20 @@ use serde_json::value::RawValue;
 use super::Report;
 use crate::backup::{self, Header, Trailer};
 use crate::export::line;
+use crate::system;
+use roundel_base::expiry;
 use roundel_base::item::{Item, Key, Value};
 use roundel_base::limit;
 use roundel_base::merge::{self, Kind};
 use roundel_base::object::BucketName;
+use roundel_base::strong::PREFIX;
 use roundel_offsite::Entry;
 use roundel_proto::board::stored_strong_keys;
 use roundel_proto::program::Definitions;
 use roundel_runtime::store::extract::{Extraction, Source};
 
-const OMITTED: &str = "locks and keys that expire; credentials, S3 keys, sites and the council";
+const OMITTED: &str = "locks and strong keys that expire; the history of keys; credentials, \
+    S3 keys, sites and the council";
 
 /// The backup of the keys in one bucket of an encrypted copy. They belong to another ring, so they
 /// stay apart from the keys of the disk's own.
@@ -40,7 +44,7 @@ impl KeyExport {
         let header = Header {
             backup: backup::FORMAT,
             created: String::new(),
-            omitted: vec!["locks and keys that expire; scripts and settings".to_owned()],
+            omitted: vec!["locks and strong keys that expire; scripts and settings".to_owned()],
             program: backup::Program::new(),
         };
         writeln!(file, "{}", line(&header))?;
@@ -54,7 +58,10 @@ impl KeyExport {
         path: &Path,
         report: &mut Report,
     ) -> io::Result<()> {
-        if entry.header("x-amz-meta-expires-ms").is_some() {
+        let deadline_ms = entry
+            .header("x-amz-meta-expires-ms")
+            .map(|it| it.parse().unwrap_or(0));
+        if has_passed(deadline_ms) || deadline_ms.is_some() && entry.name.starts_with(PREFIX) {
             return Ok(());
         }
         let key = Key::new(&entry.name).ok();
@@ -74,6 +81,7 @@ impl KeyExport {
             &key,
             &value,
             entry.header("x-amz-meta-type"),
+            deadline_ms,
         )
     }
 
@@ -106,26 +114,33 @@ pub(super) fn write(
     let strong: BTreeMap<Key, Value> = newest.into_iter().flat_map(|(_, keys)| keys).collect();
     for item in data.items(&[]) {
         let Item { key, record } = item?;
+        let deadline_ms = expiry::deadline_ms(&record.version);
+        let is_current = !strong.contains_key(&key) && !has_passed(deadline_ms);
         if key.is_own() {
             break;
-        } else if let Some(value) = record.value.filter(|_| !strong.contains_key(&key)) {
+        } else if let Some(value) = record.value.filter(|_| is_current) {
             let value = merge::shown(value, &record.version);
             write_item(
                 &mut file,
                 &key,
                 &value,
                 merge::kind_of(&record.version).map(Kind::as_str),
+                deadline_ms,
             )?;
             report.keys += 1;
         }
     }
     for (key, value) in &strong {
-        write_item(&mut file, key, value, None)?;
+        write_item(&mut file, key, value, None, None)?;
         report.keys += 1;
     }
     let (end, complete) = (report.keys - earlier, is_whole);
     writeln!(file, "{}", line(&Trailer { end, complete }))?;
     file.flush()
+}
+
+fn has_passed(deadline_ms: Option<u64>) -> bool {
+    deadline_ms.is_some_and(|it| u128::from(it) <= system::now().as_millis())
 }
 
 fn create(path: &Path) -> io::Result<BufWriter<File>> {
@@ -156,6 +171,7 @@ fn write_item(
     key: &Key,
     value: &Value,
     kind: Option<&str>,
+    deadline_ms: Option<u64>,
 ) -> io::Result<()> {
     let value = match value {
         Value::Json(text) => format!(
@@ -164,11 +180,7 @@ fn write_item(
         ),
         Value::Binary(bytes) => format!("\"value_base64\":\"{}\"", STANDARD.encode(bytes)),
     };
-    let kind = kind.map(|it| format!(",\"type\":{}", json!(it)));
-    writeln!(
-        file,
-        "{{\"key\":{},{value}{}}}",
-        json!(key.as_str()),
-        kind.unwrap_or_default()
-    )
+    let mut more = String::from_iter(kind.map(|it| format!(",\"type\":{}", json!(it))));
+    more.extend(deadline_ms.map(|it| format!(",\"expires_ms\":{it}")));
+    writeln!(file, "{{\"key\":{},{value}{more}}}", json!(key.as_str()))
 }

@@ -24,8 +24,9 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, escaped, note};
 use crate::output::progress::Progress;
 use crate::put::{Params, PutValue};
-use crate::replace;
+use crate::{replace, system};
 use roundel_base::limit;
+use roundel_base::time::UNSET_BELOW_MS;
 
 mod conflict;
 mod lines;
@@ -52,8 +53,9 @@ terminal it skips and names them, and the exit code is 1.
 
 Each line is a JSON object with \"key\" and either \"value\" or \"value_base64\". Outside a \
 backup, a line without \"version\" replaces any value, as `put` does. A counter, set or map has \
-\"type\", and replaces the current value instead of adding to it. A strong key with \"ttl_s\" \
-expires after that many seconds. Other members are named and ignored. Invalid lines are reported \
+\"type\", and replaces the current value instead of adding to it. A key with \"ttl_s\" \
+expires after that many seconds. A value with \"expires_ms\" keeps that deadline, and is left out \
+if it has passed. Other members are named and ignored. Invalid lines are reported \
 and skipped, the other lines are stored, and the exit code is 1.
 
 A backup also restores scripts, timers, triggers and devices. Its keys do not fire triggers.")]
@@ -78,6 +80,7 @@ pub struct Args {
 struct Counts {
     stored: u64,
     failed: u64,
+    expired: u64,
 }
 
 impl Counts {
@@ -107,7 +110,12 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if read.is_ok() {
         import.offer_withheld().await;
     }
-    let (Counts { stored, failed }, withheld) = (import.count, import.withheld.len() as u64);
+    let Counts {
+        stored,
+        failed,
+        expired,
+    } = import.count;
+    let withheld = import.withheld.len() as u64;
     let is_stored = import.fatal.is_none() && read.is_ok();
     let restored = match import.header.take().filter(|_| is_stored) {
         Some(header) => Some(import.restore(header, args.yes).await),
@@ -115,7 +123,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     };
     let definitions = restored.as_ref().and_then(|it| it.as_ref().ok());
     let skipped = withheld + definitions.map_or(0, |it| it.withheld as u64);
-    if is_stored && !is_backup && stored + failed + skipped == 0 {
+    if is_stored && !is_backup && stored + failed + expired + skipped == 0 {
         note("the input is empty, so there was nothing to import");
     }
     writeln!(
@@ -152,6 +160,12 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         return Ok(());
     };
     Err(Failure::new(Kind::Failed, what, next))
+}
+
+/// Returns the whole seconds that are left until a deadline, or `None` if the clock is not set.
+fn seconds_until(deadline_ms: u64) -> Option<u64> {
+    let now_ms = system::now().as_millis() as u64;
+    (now_ms >= UNSET_BELOW_MS).then(|| deadline_ms.saturating_sub(now_ms) / 1_000)
 }
 
 /// Opens the input, and returns it with its size if it is a regular file.
@@ -242,10 +256,18 @@ impl Import {
 
     /// Returns the counts. `skipped` values and definitions were not replaced.
     fn summary(&self, restored: Option<&program::Restored>, skipped: u64, json: bool) -> String {
-        let Counts { stored, failed } = self.count;
+        let Counts {
+            stored,
+            failed,
+            expired,
+        } = self.count;
         let mut counts = json!({"stored": stored, "failed": failed});
         let left_out = failed + self.withheld.len() as u64;
         let mut text = format!("{} stored, {left_out} left out", counted(stored, "item"));
+        if expired > 0 {
+            counts["expired"] = expired.into();
+            text += &format!(", {expired} expired");
+        }
         if let Some(it) = restored {
             (counts["defined"], counts["refused"]) = (json!(it.defined), json!(it.refused));
             let defined = counted(it.defined, "definition");
@@ -371,6 +393,15 @@ impl Import {
 
     /// Starts a put as soon as a client is available for it.
     async fn start_put(&mut self, number: u64, item: TypedItem) {
+        let ttl_s = match item.expires_ms.map(seconds_until) {
+            None => item.ttl_s,
+            Some(Some(0)) => return self.count.expired += 1,
+            Some(Some(ttl_s)) => Some(ttl_s),
+            Some(None) => {
+                let why = "it has a deadline, and this machine's clock is not set; set the clock";
+                return self.count.skip_line(number, why);
+            }
+        };
         let Some(mut client) = self.wait_for_client(&item).await else {
             return;
         };
@@ -399,7 +430,7 @@ impl Import {
                 },
                 consistency,
                 expect: None,
-                ttl_s: item.ttl_s,
+                ttl_s,
                 held: None,
             };
             let put = Put {
