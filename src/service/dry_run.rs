@@ -24,7 +24,7 @@ const BYTES_MAX: usize = 1_000_000;
 pub struct DryRunState {
     changes: Mutex<ChangeList>,
     pub(super) keys: Mutex<DryRun>,
-    /// The merged values that the run has changed. `keys` has their JSON, as plain values.
+    /// The merged and expiring values that the run has written. `keys` has them as plain values.
     merged: Mutex<BTreeMap<Key, MergedValue>>,
     /// A copy of the board's registry; `None` until the run uses it.
     pub(super) registry: Mutex<Option<Registry>>,
@@ -85,7 +85,7 @@ impl DryRunState {
         changes.would.push(would);
     }
 
-    /// Records that a key now has a merged value with this version and size.
+    /// Records that a key now has a merged or expiring value with this version and size.
     ///
     /// # Errors
     /// -32005 if there is no room. A small change can make the run copy a large value.
@@ -110,7 +110,7 @@ impl DryRunState {
         lock(&self.merged).remove(key);
     }
 
-    /// Replaces the version of a merged value that the run has changed by one that has its type.
+    /// Replaces the version of a value that the run has written by one with its type or deadline.
     pub(super) fn overlay_version(&self, key: &Key, version: &mut Version) {
         if let Some(merged) = lock(&self.merged).get(key) {
             *version = merged.version;

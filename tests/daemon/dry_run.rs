@@ -15,7 +15,7 @@ const STEPS: [&str; 30] = [
     "ring.list('q/').items.map(it => it.key)",
     "ring.list('q/', {limit: 1}).items.map(it => it.key)",
     "ring.put('', 1)",
-    "ring.put('q/b', 1, {ttl_s: 5})",
+    "ring.put('q/b', 1, {ttl_s: 0})",
     "ring.put('q/b', 1, {nonsense: 1})",
     "ring.put('strong/a', 5, {expect: null})",
     "ring.put('strong/a', 6, {expect: old = ring.call('get', ['strong/a']).version}).key",

@@ -219,8 +219,8 @@ fn expiry_fires_only_triggers_that_opt_in() {
         assert_eq!(paths[2], "expired/strong/a/", "{paths:?}");
         for (trigger, hint) in [
             (
-                json!({"name": "x", "prefix": "door/", "expired": true}),
-                "strong/",
+                json!({"name": "x", "event": "node_down", "expired": true}),
+                "prefix",
             ),
             (
                 json!({"name": "x", "event": "node_down", "each": true}),

@@ -3,6 +3,7 @@
 use serde_json::value::RawValue;
 
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply};
+use roundel_base::expiry;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Record, Value};
 use roundel_base::member::ClusterId;
@@ -120,7 +121,23 @@ impl<'a> Simulation<'a> {
             };
             lock(&self.dry.keys).load_key(key, found);
         }
-        Ok(self.answer_dry(call).transpose()?)
+        let reply = self.answer_dry(call).transpose()?;
+        if let Call::Put {
+            key,
+            ttl_s: Some(ttl_s),
+            ..
+        } = call
+        {
+            // Later reads find the deadline in the version.
+            let (node, now_ms) = (self.service.env().id, self.service.now().wall.0);
+            let version = Version {
+                stamp: Stamp::new(now_ms, 1),
+                node,
+            };
+            let version = expiry::with_deadline(version, now_ms + u64::from(*ttl_s) * 1_000);
+            self.dry.set_merged(key, version, 0)?;
+        }
+        Ok(reply)
     }
 
     /// Answers a call from the run's private copies, if they have its keys.

@@ -177,6 +177,22 @@
       return page;
     },
 
+    /**
+     * Reads the past of a key.
+     * @param {string} key
+     * @param {object} [options] the other parameters of `get_key_history`
+     * @returns {object} its result, with `readings` or `steps`
+     */
+    history(key, options) {
+      const past = result('get_key_history', { ...options, key });
+      for (let place = 0; place < past.readings?.length; place += 1) {
+        const reading = past.readings[place];
+        reading.value = value(reading);
+        delete reading.value_base64;
+      }
+      return past;
+    },
+
     /** Calls a method of JSON-RPC. */
     call(method, params, options) {
       return result(method, params, options?.dest, options?.quorum);

@@ -267,13 +267,7 @@ fn trigger_condition(bucket: Option<BucketName>, rule: &mut Rule) -> Result<When
     if let Some(bucket) = bucket {
         return bucket_trigger(&bucket, rule);
     }
-    let strong = roundel_base::strong::PREFIX;
-    let can_expire = |prefix: &str| prefix.starts_with(strong) || strong.starts_with(prefix);
     match (&rule.prefix, &rule.event) {
-        (Some(prefix), None) if rule.expired && !can_expire(prefix) => Err(Failure::params(
-            "only keys below strong/ have a ttl and can expire; use a 'prefix' that begins with \
-             strong/, or leave 'expired' out",
-        )),
         (Some(prefix), None) if rule.each || rule.expired => Ok(When::Changed {
             prefix: prefix.clone(),
             sweep: rule.sweep,

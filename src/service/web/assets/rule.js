@@ -79,7 +79,7 @@ export const FORMS = {
       },
       { name: 'prefix', label: 'Keys that start with', value: old.prefix, isOptional: true, hint: 'For example `door/`. Empty means all keys.', when: (it) => !it.event },
       { name: 'each', label: 'Run for every value, not only the newest', type: 'checkbox', value: old.each, when: (it) => !it.event },
-      { name: 'expired', label: 'Also run when a strong key expires', type: 'checkbox', value: old.expired, when: (it) => !it.event },
+      { name: 'expired', label: 'Also run when a key expires', type: 'checkbox', value: old.expired, when: (it) => !it.event },
       ...effect(old, choices),
     ],
     members: (values) => ({
