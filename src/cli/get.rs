@@ -13,7 +13,8 @@ use super::client::rpc::RpcError;
 use super::client::target;
 use super::failure::{Failure, Kind};
 use super::file::location::SCHEME;
-use super::output::out::{Out, counted, one_line};
+use super::output::out::{Out, counted, note, one_line};
+use roundel_base::time::WallTime;
 
 /// Arguments of `roundel get`.
 #[derive(Debug, clap::Args)]
@@ -31,6 +32,9 @@ pub struct Args {
     /// Print only the content: a string without quotes, bytes unchanged, no newline.
     #[arg(long, conflicts_with = "json")]
     raw: bool,
+    /// Also print when an ordinary key was written, and when it expires, to standard error.
+    #[arg(long)]
+    times: bool,
     /// How many replicas must reply [default: quorum].
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<Consistency>,
@@ -67,10 +71,21 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     let reply: Found = client.call_as("get", &params).await.map_err(explain)?;
     if reply.degraded {
-        super::output::out::note("a replica is offline, so this value may be out of date");
+        note("a replica is offline, so this value may be out of date");
+    }
+    if args.times {
+        note(&times(&reply));
     }
     let (json, base64) = (reply.value.as_deref(), reply.value_base64.as_deref());
     print_value(json, base64, args.raw, "get", client.address(), out)
+}
+
+fn times(found: &Found) -> String {
+    let text = |label, ms: Option<u64>| ms.map(|ms| format!("{label} {} UTC", WallTime(ms)));
+    let written = text("written", found.written_ms);
+    let written =
+        written.unwrap_or("this value has no time: it is a strong key, or no clock was set".into());
+    written + &text(", expires", found.expires_ms).unwrap_or_default()
 }
 
 /// Prints the value that the board at `from` has sent as JSON or in base64. `verb` names the

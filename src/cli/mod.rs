@@ -125,7 +125,7 @@ enum Verb {
     Mv(file::copy::MoveArgs),
     /// Create a link to a file, or make a bucket public.
     Share(file::share::Args),
-    /// Keep the removed and replaced files of a bucket.
+    /// Keep the old files of a bucket, or the past values of keys.
     History(file::history::Args),
     /// Bring back removed files, or a bucket as it was earlier.
     Undo(file::undo::Args),

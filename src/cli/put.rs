@@ -24,6 +24,7 @@ unless you add --json-value. A key that starts with strong/ is a strong key.
 Examples:
   roundel put lamp '{\"on\": true}'
   roundel put greeting 'good morning'
+  roundel put motion true --ttl 5m
   roundel put photo @photo.jpg
   date | roundel put now -")]
 pub struct Args {
@@ -47,7 +48,7 @@ pub struct Args {
     /// Strong keys only: store the value only if the key has this version (see `get --json`).
     #[arg(long, value_name = "VERSION")]
     expect: Option<String>,
-    /// Strong keys only: remove the key after this time, such as 30s, 5m or 1d.
+    /// Remove the key after this time, such as 30s, 5m or 1d.
     #[arg(long, value_name = "TIME", value_parser = span::parse)]
     ttl: Option<Duration>,
     /// Strong keys only: store the value only while this lease from `roundel lock` is valid.
@@ -125,6 +126,13 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         return Ok(writeln!(out, "{}", result.get())?);
     }
     let written: Written = client.call_as("put", &params).await?;
+    if written.buffered {
+        let key = escaped(&args.key);
+        return Ok(writeln!(
+            out,
+            "buffered {key} in the board's memory; it is not on disk yet"
+        )?);
+    }
     let boards = counted(written.acks, "board");
     writeln!(
         out,

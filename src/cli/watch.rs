@@ -1,4 +1,4 @@
-//! `roundel watch`: prints the changes of strong keys under a prefix, or runs a command for each.
+//! `roundel watch`: prints the changes of the keys under a prefix, or runs a command for each.
 
 use std::io::Write;
 use std::pin::pin;
@@ -16,6 +16,7 @@ use super::failure::Failure;
 use super::output::out::{Out, escaped, note, one_line};
 use super::put::PutValue;
 use super::supervisor::{CaughtSignal, Event, GRACE, Launch, Signals, Supervisor};
+use roundel_base::strong::PREFIX;
 use roundel_base::strong::request::Revision;
 use roundel_base::text::counted;
 use roundel_base::version::Version;
@@ -30,12 +31,13 @@ and switches to another board if that one fails.
 
 If COMMAND is given, it runs once for each reported key, one run at a time. It receives the value \
 on standard input, and ROUNDEL_KEY and ROUNDEL_VERSION in its environment. ROUNDEL_REMOVED=1 is \
-set if the key was removed. With --json, each change is also printed before COMMAND runs.
+set if the key was removed or has expired; the version may then be empty. \
+With --json, each change is also printed before COMMAND runs.
 
-  roundel watch strong/heating/
+  roundel watch sensor/
   roundel watch --exact strong/heating/target -- ./set-valve.sh")]
 pub struct Args {
-    /// The key prefix to watch. It must start with strong/.
+    /// The key prefix to watch.
     prefix: String,
     /// Treat PREFIX as a complete key, and watch only that key.
     #[arg(long)]
@@ -56,10 +58,14 @@ impl Watched for Change {
     }
 
     fn removal(key: String, since: u64) -> Self {
+        // The version of an ordinary key's removal is unknown.
+        let version = key
+            .starts_with(PREFIX)
+            .then(|| Version::from(Revision(since)).to_string());
         Change {
             key,
             removed: true,
-            version: Version::from(Revision(since)).to_string(),
+            version: version.unwrap_or_default(),
             ..Change::default()
         }
     }

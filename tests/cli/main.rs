@@ -12,6 +12,7 @@ mod help;
 mod import;
 mod key;
 mod merge;
+mod reading;
 mod remove;
 mod shell;
 mod site;

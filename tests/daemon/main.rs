@@ -38,6 +38,7 @@ mod peer;
 mod privilege;
 mod process;
 mod program;
+mod reading;
 mod request;
 mod restic;
 mod ring_certificate;

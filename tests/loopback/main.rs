@@ -21,6 +21,7 @@ mod release_ring;
 mod ring;
 mod s3;
 mod upnp;
+mod watch;
 
 /// The program under test.
 const ROUNDEL: &str = roundel_test_support::program!();

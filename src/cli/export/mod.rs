@@ -15,7 +15,7 @@ use super::client::pages::{Method, Pages};
 use super::client::rpc::Client;
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::file::state;
+use super::file::{reading, state};
 use super::output::out::{Out, counted, note, one_line};
 use super::output::progress::Progress;
 use super::path::is_stream;
@@ -23,12 +23,14 @@ use super::system::private;
 use file::{PendingExport, SaveOutcome};
 use roundel_service::file::bucket::FileSpace;
 
+const HISTORY: &str = "the history of keys and its settings (see `roundel history`)";
+
 /// Arguments of `roundel export`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each line is a JSON object with \"key\", \"value\" or \"value_base64\", and \"version\". A \
-counter, set or map also has \"type\", and a key that expires has \"ttl_s\". Locks and the keys \
-attached to them are not exported.
+counter, set or map also has \"type\", and a key that expires has \"expires_ms\", or \"ttl_s\" \
+if it is a strong key. Locks, the keys attached to them and the history of keys are not exported.
 
 If a board is offline, items may be missing. The exit code is then 4, and if FILE exists, it is \
 kept and the export is written to FILE.incomplete.
@@ -106,11 +108,16 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         false => (None, false),
     };
     let files = state::space(&mut client).await;
+    let has_history = reading::has_history(&mut client, &args.prefix).await;
     if let Some(header) = &mut header {
         header.omitted.extend(state::omission(&files));
+        header
+            .omitted
+            .extend(has_history.then(|| HISTORY.to_owned()));
     }
     let mut export = Export {
         files,
+        has_history,
         client,
         pages: Pages::new(Method::Scan, args.prefix, None),
         header,
@@ -162,6 +169,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 struct Export {
     /// The ring's files, which no export contains.
     files: FileSpace,
+    /// Some of the keys have a history, which no export contains either.
+    has_history: bool,
     client: Client,
     pages: Pages,
     /// The backup header; `None` when only items are exported.
@@ -233,6 +242,9 @@ impl Export {
         if state::has_files(&self.files) {
             summary["omitted_file_bytes"] = json!(self.files.bytes);
         }
+        if self.has_history {
+            summary["omitted_history"] = json!(true);
+        }
         if let Some(header) = &self.header {
             summary["definitions"] = json!(backup::definition_count(&header.program));
             summary["secrets"] = json!(has_secrets);
@@ -247,6 +259,9 @@ impl Export {
             note(&format!("{items} written"));
             if let Some(files) = state::omission(&self.files) {
                 note(&format!("not in the export: {files}"));
+            }
+            if self.has_history {
+                note(&format!("not in the export: {HISTORY}"));
             }
             return;
         };

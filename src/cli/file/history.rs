@@ -1,4 +1,5 @@
 //! `roundel history`: shows the trash of a bucket, sets how long it keeps files, and empties it.
+//! [`reading`] has the same for keys.
 
 use std::io::{IsTerminal, Write, stdin};
 
@@ -6,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::earlier::{call, resolve};
 use super::location::Location;
+use super::reading::{self, KeyArgs, Request};
 use super::undo::{repeat, sum};
 use super::warning;
 use crate::client::args::ClientArgs;
@@ -14,33 +16,39 @@ use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, counted, escaped, format_bytes, note};
 use crate::remove::ask;
+use crate::span::{DAY_S, format_keep, parse_keep};
 use roundel_base::time::WallTime;
 use roundel_service::file::history::method::{BucketHistory, HistoryView};
 use roundel_service::file::history::undo::Purged;
 
 /// The hours with changes that are shown without `--changes`.
 const HOURS_SHOWN: usize = 12;
-const DAY_S: u64 = 86_400;
 
 /// Arguments of `roundel history`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Every bucket keeps removed and replaced files in its trash for 30 days, unless you choose another \
 time. `roundel undo` brings them back, and `roundel ls` and `roundel cp` read them with --as-of. \
-Without options, this command shows how much each trash holds.
+Without options, this command shows how much each trash holds, and which keys have a history.
+
+Keys have none until you give keys:PREFIX a time with --keep. keys:KEY then prints the past values \
+of a key, oldest first, with times in UTC. With --json, each value or step is one line.
 
 Examples:
   roundel history ring:photos --keep 1y
   roundel history ring:camera --keep 0
   roundel history --default --keep 7d
-  roundel history ring:photos --purge --written-after 2h")]
+  roundel history ring:photos --purge --written-after 2h
+  roundel history keys:sensor/ --keep 30d --buffer 60s
+  roundel history keys:sensor/attic --last 10
+  roundel history keys:sensor/attic --after 7d --step 1h --csv")]
 #[command(group = clap::ArgGroup::new("answer").args(["dismiss", "normal"]).multiple(true))]
 pub(crate) struct Args {
-    /// The bucket [default: show all].
+    /// A bucket, or keys:PREFIX or keys:KEY [default: show all].
     #[arg(value_name = "ring:BUCKET")]
     bucket: Option<String>,
-    /// Keep removed and replaced files for this long, such as 30d, 4w, 6mo or 1y. With 0, keep
-    /// none.
+    /// Keep removed and replaced files, or values, for this long, such as 30d, 4w, 6mo or 1y. With
+    /// 0, keep no files, or no further values.
     #[arg(long, value_name = "TIME", value_parser = parse_keep)]
     keep: Option<u64>,
     /// Apply --keep to all buckets that are created later.
@@ -70,7 +78,7 @@ pub(crate) struct Args {
     /// Count the old versions and look for a large change now. Otherwise that is done hourly.
     #[arg(long, requires = "bucket")]
     now: bool,
-    /// Drop the removed and replaced files for good.
+    /// Drop the removed and replaced files, or the past values, for good.
     #[arg(long, requires = "bucket", conflicts_with_all = ["keep", "no_warn", "warn", "dismiss"])]
     purge: bool,
     /// Purge only what was written after this time, such as 2h or "yesterday 18:00".
@@ -85,6 +93,8 @@ pub(crate) struct Args {
     /// Drop versions from before a large change, although they may be the only good ones.
     #[arg(long, requires = "bucket")]
     force: bool,
+    #[command(flatten)]
+    keys: KeyArgs,
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -92,39 +102,43 @@ pub(crate) struct Args {
     client: ClientArgs,
 }
 
-const KEEP_DAYS_MAX: u64 = 3_650;
-
-fn parse_keep(text: &str) -> Result<u64, String> {
-    let (count, unit) = text.split_at(
-        text.find(|it: char| !it.is_ascii_digit() && it != '+')
-            .unwrap_or(text.len()),
-    );
-    let unit_s = match unit.trim() {
-        "s" => Some(1),
-        "m" => Some(60),
-        "h" => Some(3_600),
-        "d" | "day" | "days" => Some(DAY_S),
-        "w" | "week" | "weeks" => Some(7 * DAY_S),
-        "mo" | "month" | "months" => Some(31 * DAY_S),
-        "y" | "year" | "years" => Some(365 * DAY_S),
-        _ => (text == "0").then_some(0),
+/// Runs the command for keys or for buckets.
+pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
+    let name = args.bucket.as_ref().and_then(|it| it.strip_prefix("keys:"));
+    let flags = [
+        args.warn,
+        args.no_warn,
+        args.dismiss,
+        args.normal,
+        args.forget_normal,
+        args.changes,
+        args.now,
+        args.versions,
+        args.force,
+    ];
+    let is_for_files = flags.contains(&true) || args.written_after.is_some();
+    let what = match name {
+        Some(_) if is_for_files => "one of these options applies only to a bucket",
+        None if args.keys != KeyArgs::default() => "one of these options needs keys:NAME",
+        None => return run_for_buckets(args, out).await,
+        Some(name) => {
+            let request = Request {
+                name,
+                args: &args.keys,
+                keep_s: args.keep,
+                purge: args.purge,
+                yes: args.yes,
+                json: args.client.json,
+            };
+            let mut client = target::connect(&args.client).await?;
+            return request.run(&mut client, out).await;
+        }
     };
-    match count
-        .parse::<u64>()
-        .ok()
-        .zip(unit_s)
-        .map(|it| it.0.saturating_mul(it.1))
-    {
-        Some(seconds) if seconds <= KEEP_DAYS_MAX * DAY_S => Ok(seconds),
-        Some(_) => Err(format!(
-            "the longest time is {KEEP_DAYS_MAX}d; give that or less"
-        )),
-        None => Err("expected a whole number and a unit, such as 12h, 30d, 4w, 6mo or 1y".into()),
-    }
+    Err(Failure::usage(what, "see `roundel history --help`"))
 }
 
 /// Changes or purges the history if the options say so, and then shows it.
-pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
+async fn run_for_buckets(args: Args, out: &mut Out) -> Result<(), Failure> {
     let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?;
     let warn = (args.warn || args.no_warn).then_some(args.warn);
     let normal = (args.normal || args.forget_normal).then_some(args.normal);
@@ -132,7 +146,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if is_change && bucket.is_none() && !args.default {
         return Err(Failure::usage(
             "no bucket is named",
-            "add ring:BUCKET, or --default",
+            "add ring:BUCKET, keys:PREFIX or --default",
         ));
     }
     let client = &mut target::connect(&args.client).await?;
@@ -161,10 +175,18 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if is_change || args.purge {
         state = warning::counted_state(client, bucket.as_deref()).await?;
     }
+    let prefixes = match bucket.is_none() && !is_change {
+        true => reading::prefixes(client).await,
+        false => Vec::new(),
+    };
     if args.client.json {
+        if !prefixes.is_empty() {
+            state.json["prefixes"] = json!(prefixes);
+        }
         return Ok(writeln!(out, "{}", state.json)?);
     }
     show(&state.typed, bucket.as_deref(), out)?;
+    reading::show(&prefixes, out)?;
     let hours_max = if args.changes {
         usize::MAX
     } else {
@@ -179,7 +201,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 }
 
 fn parse_bucket(text: &str) -> Result<String, Failure> {
-    let next = "write it as ring:BUCKET";
+    let next = "write it as ring:BUCKET, or as keys:PREFIX";
     let location = Location::parse(text, next)?;
     match location.key.is_empty() {
         true => Ok(location.bucket.to_string()),
@@ -235,13 +257,6 @@ async fn purge(client: &mut Client, bucket: &str, args: &Args) -> Result<(), Fai
         "dropped {versions}; the space is freed later, while all boards are online"
     ));
     Ok(())
-}
-
-fn format_keep(seconds: u64) -> String {
-    let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
-    let unit = units.into_iter().find(|it| seconds.is_multiple_of(it.0));
-    let (length, name) = unit.unwrap_or((1, "second"));
-    counted(seconds / length, name)
 }
 
 fn show(state: &HistoryView, bucket: Option<&str>, out: &mut Out) -> Result<(), Failure> {

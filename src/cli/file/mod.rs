@@ -10,6 +10,7 @@
 //! | [`batch`], [`job`], [`meter`] | several files at once; one file; the progress line |
 //! | [`upload`], [`download`], [`destination`] | transfers over `/files`; safe local writes |
 //! | [`session`] | credentials, and failover to another board |
+//! | [`reading`] | `roundel history` for keys |
 //! | [`sample`] | the file of `roundel demo` |
 //! | [`state`] | files in `status`, `top` and `export` |
 
@@ -27,6 +28,7 @@ pub(crate) mod location;
 mod meter;
 mod overwrite;
 mod plan;
+pub(crate) mod reading;
 pub(crate) mod remove;
 mod resolve;
 pub(crate) mod sample;
