@@ -181,7 +181,7 @@ async fn purge_key_history(
     };
     // A ring that never had a history keeps its format.
     let (board, mut result) = (service.board(), PurgedReadings::default());
-    if rules(service).0.is_empty() && Segments::below("").is_empty(board).await? {
+    if rules(service).0.is_empty() && Segments::below("").finds_none(board).await? {
         return Ok(result);
     }
     store(service, "", &LastPurge {}).await?;

@@ -141,7 +141,7 @@ pub async fn get_key_history(
     if window.readings.is_empty()
         && window.steps.is_empty()
         && super::rules(service).find(key.as_str()).is_none()
-        && Segments::of_key(key).is_empty(service.board()).await?
+        && Segments::of_key(key).finds_none(service.board()).await?
     {
         return Err(Failure::new(
             Code::NotFound,

@@ -125,7 +125,7 @@ impl Segments {
     }
 
     /// Returns whether the walk has no segment.
-    pub(super) async fn is_empty(mut self, board: &BoardHandle) -> Result<bool, CallError> {
+    pub(super) async fn finds_none(mut self, board: &BoardHandle) -> Result<bool, CallError> {
         while let Some(page) = self.next_complete(board).await? {
             if !page.is_empty() {
                 return Ok(false);

@@ -180,7 +180,7 @@ impl Bucket {
     pub(in crate::board) fn flush_before_stop(&mut self, cx: &mut Context, call: CallId) -> bool {
         self.stop_buffering(cx);
         let buffer = &mut self.operations.readings.buffer;
-        buffer.stop = Some(call).filter(|_| !buffer.flushes.is_empty());
+        buffer.stop = (!buffer.flushes.is_empty()).then_some(call);
         buffer.stop.is_some()
     }
 }
