@@ -95,18 +95,18 @@ fn store_with_newer_format_is_left_untouched() {
     isolated(|| {
         let data = used_data_dir();
         let store = data.path().join("store");
-        fs::write(store.join("format"), "roundel store 5\n").expect("our file");
+        fs::write(store.join("format"), "roundel store 6\n").expect("our file");
         let before = contents(&store);
         let exit = run_to_exit(command(data.path(), &[]));
         let hints = [
-            "has format 5, but this release reads only formats up to 4",
+            "has format 6, but this release reads only formats up to 5",
             "Nothing was changed",
         ];
         assert_refused(&exit, 1, &hints);
         fs::write(store.join("format"), "something else\n").expect("our file");
         let exit = run_to_exit(command(data.path(), &[]));
         assert_refused(&exit, 1, &["is not a roundel store", "Nothing was changed"]);
-        fs::write(store.join("format"), "roundel store 5\n").expect("our file");
+        fs::write(store.join("format"), "roundel store 6\n").expect("our file");
         assert!(contents(&store) == before, "the store was changed");
         fs::write(store.join("format"), "roundel store 1\n").expect("our file");
         assert_healthy(&mut start_board(data.path(), &[]));

@@ -351,6 +351,7 @@ fn reserved_and_unassigned_types_are_reported_by_number() {
     let known: Vec<u8> = (HELLO..=MARK)
         .chain([SYNC_REQUEST, SYNC_RESPONSE, STRONG, PROGRAM, READ_HEAD])
         .chain([CODE, ERROR, PRIVACY, FILE, INTEGRITY, BLOCK])
+        .chain([READING_WRITE, FOLLOW])
         .collect();
     for kind in 0..=u8::MAX {
         let payload = Bytes::new();
