@@ -20,7 +20,7 @@ pub(crate) fn versions(is_raised: bool) -> &'static [u8] {
 
 /// Returns the version string for this board's contact.
 pub(crate) fn version_string(release: &str) -> String {
-    format!("{release}{}4.5.6.7.8.9.10.11", Contact::PROTOCOLS_MARK)
+    format!("{release}{}4.5.6.7.8.9.10", Contact::PROTOCOLS_MARK)
 }
 
 /// Returns whether the board ran a release before the last one when it made this contact.
@@ -30,7 +30,7 @@ pub(crate) fn predates_last_release(contact: &Contact) -> bool {
 
 /// Returns whether the board cannot parse the messages that this release has added.
 pub(crate) fn is_last_release(contact: &Contact) -> bool {
-    !lists_protocol(contact, 11)
+    contact.version.starts_with("0.2.") || predates_last_release(contact)
 }
 
 /// Returns whether a contact's version string lists a protocol.

@@ -307,7 +307,7 @@ fn hello_lists_what_the_last_release_lists() {
         assert_eq!(versions(formats, false), [listed, &[PROTOCOL]].concat());
     }
     let version = crate::migrate::hello::version_string("0.3.0+3fa9c1d");
-    assert_eq!(version, "0.3.0+3fa9c1d+p4.5.6.7.8.9.10.11");
+    assert_eq!(version, "0.3.0+3fa9c1d+p4.5.6.7.8.9.10");
 }
 
 #[test]
