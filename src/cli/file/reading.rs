@@ -159,7 +159,8 @@ impl Request<'_> {
         let is_cut = out.is_terminal && !self.json && *query == Query::default();
         let mut last = query.last.map(u64::from).or(is_cut.then_some(VALUES_SHOWN));
         let from_ms = time(client, "after", query.after.as_deref()).await?;
-        let until_ms = time(client, "until", query.until.as_deref()).await?;
+        let until = query.until.as_ref().map(|it| format!("until {it}"));
+        let until_ms = time(client, "until", until.as_deref()).await?;
         if from_ms.zip(until_ms).is_some_and(|(from, to)| from > to) {
             let what = "the range ends before it begins";
             return Err(Failure::usage(what, "give the earlier time with --after"));

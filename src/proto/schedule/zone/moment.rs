@@ -8,8 +8,9 @@
 //! | RFC 3339 | `2026-12-22T18:00:00+01:00` |
 //! | as roundel prints it | `Tuesday 2026-12-22 18:00:00 Europe/Berlin` |
 //!
-//! A day without a time means its end; today means its beginning. Seconds that are followed by the
-//! name of a zone mean their end too, so the time beside a listed file includes that file.
+//! A day without a time means its end; today means its beginning, and `until today` means now.
+//! Seconds that are followed by the name of a zone mean their end too, so the time beside a listed
+//! file includes that file.
 
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -69,7 +70,8 @@ pub fn parse(text: &str, zone: &str, now_ms: u64) -> Result<u64, MomentError> {
     let is_zone = |it: &&&str| it.contains('/') || **it == "UTC" || **it == zone;
     let named = words.last().filter(is_zone).and_then(|it| parse_zone(it));
     words.truncate(words.len() - usize::from(named.is_some()));
-    let mut text = words.join(" ").to_ascii_lowercase();
+    let is_end = words.first() == Some(&"until");
+    let mut text = words[usize::from(is_end)..].join(" ").to_ascii_lowercase();
     if named.is_some()
         && text.matches(':').count() == 2
         && !text.contains(['.', '+'])
@@ -85,7 +87,7 @@ pub fn parse(text: &str, zone: &str, now_ms: u64) -> Result<u64, MomentError> {
             "now" => Some(now_ms),
             text => age_ms(text)
                 .map(|it| now_ms - it)
-                .or_else(|| day_and_time(text, &zone, now_ms)),
+                .or_else(|| day_and_time(text, &zone, now_ms, is_end)),
         });
     let mut numbers = text.split([' ', '/', '.', '-']).take(2);
     let is_short = |it: &str| it.len() <= 2 && number(it).is_some();
@@ -118,7 +120,7 @@ fn age_ms(text: &str) -> Option<i64> {
     Some(number(count)? * seconds * 1_000)
 }
 
-fn day_and_time(text: &str, zone: &TimeZone, now_ms: i64) -> Option<i64> {
+fn day_and_time(text: &str, zone: &TimeZone, now_ms: i64, is_end: bool) -> Option<i64> {
     let local_ms = now_ms + offset(zone, now_ms / 1_000)? * 1_000;
     let (today, text) = (
         local_ms.div_euclid(DAY_MS),
@@ -145,6 +147,7 @@ fn day_and_time(text: &str, zone: &TimeZone, now_ms: i64) -> Option<i64> {
     };
     let (time, suffix) = time.split_at(time.find(['z', 'u', '+', '-']).unwrap_or(time.len()));
     let shown_ms = match (day, time.trim()) {
+        (Some(day), "") if day == today && is_end => return Some(now_ms),
         (Some(day), "") if day == today => day * DAY_MS,
         (Some(day), "") => (day + 1) * DAY_MS - 1,
         (Some(day), time) => day * DAY_MS + time_of_day_ms(time)?,
@@ -246,6 +249,10 @@ mod tests {
             ("3d", "10-24 11:00:00"),
             ("2 Hours ago", "10-27 09:00:00"),
             ("today", "10-26 23:00:00"),
+            ("until today", "10-27 11:00:00"),
+            ("until 2026-10-27", "10-27 11:00:00"),
+            ("until today 8:00", "10-27 07:00:00"),
+            ("until yesterday", "10-26 22:59:59"),
             ("yesterday", "10-26 22:59:59"),
             (" Yesterday  at 18:00", "10-26 17:00:00"),
             ("tuesday", "10-20 21:59:59"),
