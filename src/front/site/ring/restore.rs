@@ -195,6 +195,7 @@ impl Sites<'_> {
         let read = read_settings(host, settings, last.origin.when()).await;
         let reason = "the settings could not be fetched";
         let text = read.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
+        let has_settings = text.is_some();
         let file = text.and_then(|text| serde_json::from_slice::<SettingsFile>(&text).ok());
         let Some(mut restore) = self.definitions().ring_restores.get(name).cloned() else {
             return Ok(());
@@ -224,6 +225,9 @@ impl Sites<'_> {
                 Portable(self.service)
                     .import(&file.ring, &names, restore.is_earlier, context)
                     .await?
+            }
+            None if !has_settings && restore.as_of_ms.is_some() => {
+                Some("The copy does not reach back to that time. Choose a later one.".to_owned())
             }
             None => Some(
                 "The copy had no readable settings. Set up the off-site copy again.".to_owned(),
