@@ -89,7 +89,10 @@ pub(crate) fn has_accepted_two(files: &FileSpace) -> bool {
 }
 
 fn describe_room(files: &FileSpace) -> (Severity, String) {
-    let (stored, room) = (format_bytes(files.bytes), format_bytes(files.room_bytes));
+    let (mut stored, room) = (format_bytes(files.bytes), format_bytes(files.room_bytes));
+    if files.includes_keys {
+        stored += " of files and past values of keys";
+    }
     let limit = files.limited_by.as_deref().map(escaped);
     let limit = limit.map(|name| format!(", limited by {name}"));
     let mut text = format!("{stored} stored, {room} free{}", limit.unwrap_or_default());
@@ -145,8 +148,11 @@ pub(super) fn unfinished(files: &FileSpace) -> Option<String> {
 
 /// Describes the files as something that an export leaves out.
 pub(crate) fn omission(files: &FileSpace) -> Option<String> {
-    let bytes = format_bytes(files.bytes);
-    let text = format!("{bytes} of files (save them with `roundel cp -r ring:BUCKET FOLDER`)");
+    let what = match files.includes_keys {
+        true => "any files".to_owned(),
+        false => format!("{} of files", format_bytes(files.bytes)),
+    };
+    let text = format!("{what} (save them with `roundel cp -r ring:BUCKET FOLDER`)");
     has_files(files).then_some(text)
 }
 
@@ -167,6 +173,14 @@ mod tests {
         assert!(lines(r#"{"raised":false}"#).is_empty());
         assert!(lines(r#"{"raised":true,"bytes":0,"room_bytes":9}"#).is_empty());
         assert!(omission(&parse(None)).is_none());
+    }
+
+    #[test]
+    fn history_of_keys_is_not_called_files() {
+        let json = r#"{"bytes":2048,"room_bytes":9,"writable_bytes":9,"includes_keys":true}"#;
+        assert!(lines(json)[0].starts_with("2.0 KiB of files and past values of keys stored"));
+        let omitted = omission(&serde_json::from_str(json).unwrap()).unwrap();
+        assert!(omitted.starts_with("any files"), "{omitted}");
     }
 
     fn describe(state: serde_json::Value) -> Vec<(Severity, String)> {

@@ -96,6 +96,8 @@ pub struct FileSpace {
     pub freeing_waits_for: Vec<String>,
     pub full_boards: Vec<String>,
     pub history_bytes: u64,
+    /// Whether `bytes` includes the history of keys.
+    pub includes_keys: bool,
     pub limited_by: Option<String>,
     pub raised: bool,
     pub room_by_replicas: Vec<u64>,
@@ -254,6 +256,7 @@ async fn get_file_state(service: &Service, (): (), context: &CallContext) -> Out
         freeing_waits_for: texts(boards.map(|(_, name)| name)),
         full_boards: texts(full.map(|it| &it.name)),
         history_bytes: service.histories().bytes(),
+        includes_keys: !crate::reading::rules(service).0.is_empty(),
         limited_by: usage.limited_by.as_ref().map(ToString::to_string),
         raised: usage.is_raised,
         room_by_replicas: replicas.room_by_replicas.to_vec(),
