@@ -71,6 +71,7 @@ fn history_is_kept_read_and_purged() {
         );
         run("history keys:s/a --step 36500d --field t", 0, "1.5");
         run("history keys:s/a --until 1h", 0, "no values");
+        run("history keys:s/a --until today", 0, "=1+1");
         run("history keys:s/a --after 1h --until 2h", 2, "ends before");
         run("history keys:s/a --after soon", 1, "not a valid time");
         let reader = json!({"name": "reader", "scope": "read", "prefix": "s/"});
@@ -93,7 +94,10 @@ fn history_is_kept_read_and_purged() {
             0,
             "30 days, buffered for up to 1 minute",
         );
+        let caveat = || board.call("get_node_stats", json!({})).unwrap()["unplug_caveat"].take();
+        assert_eq!(caveat(), Value::Null);
         run("put s/b 1", 0, "buffered s/b");
+        assert!(caveat().to_string().contains("buffered readings are lost"));
         run("history keys:s/ --keep 0", 0, "keeps no further values");
         run("history keys:s/a --purge", 2, "--yes");
         run(

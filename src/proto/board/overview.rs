@@ -62,6 +62,7 @@ impl Board {
         counters.push(("link_bytes_waiting", self.links.waiting_bytes() as u64));
         counters.push(("marks_refused", self.trust.refused_mark_count()));
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
+        counters.push(("keys_buffered", self.bucket.buffered_key_count() as u64));
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,

@@ -65,16 +65,16 @@ pub(crate) fn unplug_reason(risk: Option<&Risk>) -> String {
     fixed.to_owned()
 }
 
-/// Returns which service stops without this board, even though no data is lost.
+/// Returns what stops or is lost without this board, even though no acknowledged data is.
 pub(crate) fn unplug_caveat(overview: &Overview) -> Option<String> {
     let files = overview.router_misses.map(
         |_| "backups stop unless you shut it down first, because no router answers the boards",
     );
-    let all = Vec::from_iter(
-        files
-            .into_iter()
-            .chain(voter_caveat(&overview.id, &overview.strong)),
-    );
+    let mut counters = overview.counters.iter();
+    let readings = (counters.any(|it| matches!(it, ("keys_buffered", 1..))))
+        .then_some("its buffered readings are lost unless you shut it down first");
+    let voter = voter_caveat(&overview.id, &overview.strong);
+    let all = Vec::from_iter([readings, files, voter].into_iter().flatten());
     (!all.is_empty()).then(|| all.join(", and "))
 }
 

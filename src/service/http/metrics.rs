@@ -57,6 +57,7 @@ const GAUGES: &[(&str, &str)] = &[
         "Bytes queued for sending to other boards.",
     ),
     ("links_up", "Links to other boards."),
+    ("keys_buffered", "Keys with readings only in memory."),
     ("store_disk_bytes", "Size of the store on disk."),
     ("store_free_bytes", "Free space on the disk."),
 ];

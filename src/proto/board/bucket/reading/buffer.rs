@@ -77,6 +77,11 @@ impl Readings {
 }
 
 impl Bucket {
+    /// Returns how many keys have readings that are only in memory.
+    pub(in crate::board) fn buffered_key_count(&self) -> usize {
+        self.operations.readings.buffer.latest.len()
+    }
+
     /// Buffers a put if its rule allows that, and a flush is likely to succeed.
     pub(in crate::board::bucket) fn buffer(
         &mut self,
