@@ -132,7 +132,7 @@ done
 echo "$needs" | while read -r place packages; do
     case $place in
     cross | library | system | venv) ;;
-    glibc) tests/glibc.sh ;;
+    glibc) tests/debian13.sh glibc libc6 ;;
     *) unpack "$place" $packages ;;
     esac </dev/null
 done

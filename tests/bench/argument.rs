@@ -37,6 +37,10 @@ pub struct Args {
     #[arg(long, value_name = "S", default_value_t = 600,
           value_parser = clap::value_parser!(u64).range(10..=3_600))]
     pub idle_seconds: u64,
+    /// The number of values in row 85. The default is a month of twenty sensors.
+    #[arg(long, value_name = "N", default_value_t = 10_368_000,
+          value_parser = clap::value_parser!(u64).range(60_000..))]
+    pub readings: u64,
     /// Where the reports go, and the data while it runs (a real disk, not memory).
     #[arg(long, value_name = "DIR", default_value = concat!(env!("CARGO_MANIFEST_DIR"),
           "/target/bench"))]

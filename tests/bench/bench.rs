@@ -20,6 +20,7 @@ mod goal;
 mod lan;
 mod machine;
 mod measure;
+mod nats;
 mod ours;
 mod process;
 mod redis;

@@ -41,7 +41,7 @@ async fn binary_runs_scripts_as_worker() {
     assert_eq!(outcome.result.as_deref(), Ok(r#"[2,"who","attic",0]"#));
 }
 
-/// The dynamic loader of Debian 13, as `tests/glibc.sh` unpacks it beside that C library.
+/// The dynamic loader of Debian 13, as `tests/debian13.sh` unpacks it beside that C library.
 fn debian_13_loader() -> PathBuf {
     let unpacked = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/glibc/root/usr/lib");
     let list = |directory: &Path| {
@@ -52,7 +52,7 @@ fn debian_13_loader() -> PathBuf {
     let is_loader = |file: &PathBuf| {
         file.to_string_lossy().contains("/ld-linux") && file.with_file_name("libc.so.6").exists()
     };
-    files.find(is_loader).expect("tests/glibc.sh has run")
+    files.find(is_loader).expect("tests/debian13.sh has run")
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use futures_core::Stream;
+use futures_util::Stream;
 use hyper::http::uri::PathAndQuery;
 use tonic::Streaming;
 use tonic_prost::ProstCodec;

@@ -24,6 +24,7 @@ mod idle;
 mod kill;
 mod lookup;
 mod put;
+mod reading;
 mod script;
 mod share;
 mod site;
@@ -91,6 +92,11 @@ pub const ROWS: &[Row] = &[
     grpc::WATCHES,
     count::MANY_KEYS,
     count::ONE_KEY,
+    reading::write::PUTS_ROW,
+    reading::write::BUFFERED_ROW,
+    reading::past::DAY_ROW,
+    reading::past::MONTH_ROW,
+    reading::follow::ROW,
     growth::ROW,
     site::copy::FIRST_ROW,
     site::copy::CUT_ROW,
@@ -110,6 +116,8 @@ pub struct Context {
     pub time: Duration,
     /// How long idle nodes are observed.
     pub idle: Duration,
+    /// The number of values that row 85 stores.
+    pub readings: u64,
     /// The roundel binary under test.
     pub binary: PathBuf,
     /// The benchmark's own executable, which also provides the bare servers.
@@ -136,6 +144,7 @@ impl Context {
             growth_reps: args.growth_reps.unwrap_or(args.reps),
             time: Duration::from_secs(args.seconds),
             idle: Duration::from_secs(args.idle_seconds),
+            readings: args.readings,
             // The path must be absolute, because servers run in their own directories.
             binary: args
                 .binary

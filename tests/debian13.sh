@@ -1,17 +1,19 @@
 #!/bin/sh
-# Unpacks Debian 13's C library (glibc 2.41) into target/glibc/root, for tests/daemon/worker.rs.
-# Nothing is installed: apt runs with a source list and an index of its own below target/glibc.
+# usage: tests/debian13.sh NAME PACKAGE...
+# Unpacks packages of Debian 13 into target/NAME/root, without their dependencies. Nothing is
+# installed: apt runs with a source list and an index of its own below target/NAME.
 set -eu
 
 cd "$(dirname "$0")/.."
-top=$PWD/target/glibc
+top=$PWD/target/$1
+shift
 [ ! -d "$top/root" ] || exit 0
 
 # The mirror that this machine uses, if its index is there; else Debian's own.
 # shellcheck disable=SC2016
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' 'Created-By: Packages' | head -n 1)
 keys=/usr/share/keyrings/debian-archive-keyring.gpg
-[ -r "$keys" ] || { echo "tests/glibc.sh: install debian-archive-keyring" >&2; exit 1; }
+[ -r "$keys" ] || { echo "tests/debian13.sh: install debian-archive-keyring" >&2; exit 1; }
 
 work=$top/work
 rm -rf "$work"
@@ -35,8 +37,10 @@ CONF
 
 cd "$work"
 apt-get -q -c apt.conf update --error-on=any
-apt-get -q -c apt.conf download libc6
-dpkg-deb -x libc6_*.deb root
+apt-get -q -c apt.conf download "$@"
+for package in ./*.deb; do
+    dpkg-deb -x "$package" root
+done
 mv root "$top/root"
 cd "$top"
 rm -rf "$work"

@@ -1,0 +1,207 @@
+//! Row 84: reading a day of one sensor, compared with a stream of NATS.
+//! Row 85: the disk, the memory and the charts of a month of twenty sensors.
+//!
+//! A put cannot be backdated, so the values are written as fast as possible. A "day" is then the
+//! last thirtieth of a sensor's values.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use roundel::cli::bench::load::Operation;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{Connection, ROUNDEL, SENSORS, Sensor, keep_history, sensor_key, temperature};
+use crate::bare::event_loop;
+use crate::fault::Fault;
+use crate::figure::{Figure, Figures};
+use crate::goal::Goal;
+use crate::measure::fill_keys;
+use crate::nats::Nats;
+use crate::ours::Ring;
+use crate::process::usage_of_all;
+use crate::row::{Context, Row, rotated};
+
+const DAY: u32 = 84;
+const MONTH: u32 = 85;
+/// One value every 5 s.
+const VALUES_A_DAY: usize = 17_280;
+const DAYS: u64 = 30;
+/// The puts of one request while a ring is filled.
+const BATCH: usize = 60;
+/// The steps of a chart.
+const STEPS: u64 = 360;
+
+const NATS: &str = "NATS";
+const EMPTY: &str = "empty ring";
+const ONE_DAY: &str = "a day";
+
+const READ: (&str, &str) = ("time to read 17,280 values", "ms");
+const DISK: (&str, &str) = ("disk of a value on a board", "B");
+const MEMORY: (&str, &str) = ("memory of a board", "MB");
+const ANONYMOUS: (&str, &str) = ("anonymous memory of a board", "MB");
+const CHART: (&str, &str) = ("time of a chart", "ms");
+
+pub const DAY_ROW: Row = Row {
+    numbers: &[DAY],
+    name: "reading a day of one sensor",
+    run: day,
+    goals: &[Goal::at_most(DAY, READ.0, 0.5, NATS).when_quiet()],
+};
+
+pub const MONTH_ROW: Row = Row {
+    numbers: &[MONTH],
+    name: "a month of twenty sensors",
+    run: month,
+    goals: &[
+        Goal::within(MONTH, DISK.0, 30.0),
+        Goal::at_most(MONTH, MEMORY.0, 1.5, EMPTY),
+        Goal::compare(MONTH, ANONYMOUS.0, EMPTY),
+        Goal::at_most(MONTH, CHART.0, 3.0, ONE_DAY).when_quiet(),
+    ],
+};
+
+#[derive(Deserialize)]
+struct Answer {
+    result: Page,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    #[serde(default)]
+    readings: Vec<Reading>,
+    #[serde(default)]
+    steps: Vec<Step>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Reading {
+    time_ms: u64,
+    value: f64,
+}
+
+#[derive(Deserialize)]
+struct Step {
+    count: usize,
+}
+
+/// Reads all pages of a query, checks their number of values, and returns the milliseconds taken.
+async fn query(ring: &Ring, mut params: Value, expected: usize) -> Result<f64, Fault> {
+    let mut connection = Connection::open(ring.addresses[1]).await?;
+    let (start, mut count) = (Instant::now(), 0);
+    for _ in 0..expected {
+        let call = roundel_test_support::client::request("get_key_history", params.clone());
+        let answer: Answer = serde_json::from_slice(connection.send(&call.to_string()).await?)?;
+        let Page {
+            readings,
+            steps,
+            next,
+        } = answer.result;
+        count += readings
+            .iter()
+            .filter(|it| it.time_ms > 0 && it.value > 0.0)
+            .count();
+        count += steps.iter().map(|it| it.count).sum::<usize>();
+        let Some(next) = next else { break };
+        params["before"] = json!(next);
+    }
+    check_count(count, expected).map(|()| start.elapsed().as_secs_f64() * 1e3)
+}
+
+fn check_count(count: usize, expected: usize) -> Result<(), Fault> {
+    let fault = || Fault::new(format!("{count} values were read, not {expected}"));
+    (count == expected).then_some(()).ok_or_else(fault)
+}
+
+/// Fills each system once, and then reads from them in turn.
+fn day(context: &Context) -> Result<Vec<Figure>, Fault> {
+    let (ring, nats) = (Ring::of_three(context)?, Nats::start(context)?);
+    keep_history(&ring, "sensor/", 0)?;
+    event_loop(async {
+        let sensor = Sensor::all(&ring, 1, 1, BATCH).await?;
+        fill_keys(sensor, VALUES_A_DAY / BATCH).await?;
+        let (stream, mut random) = (nats.stream("sensor").await?, StdRng::seed_from_u64(0));
+        let values = (0..VALUES_A_DAY).map(|_| temperature(&mut random));
+        stream.append("sensor.room", values).await?;
+        let mut figures = Figures::default();
+        for rep in context.repetitions() {
+            for system in rotated(&[ROUNDEL, NATS], rep) {
+                let start = Instant::now();
+                let time_ms = match *system {
+                    ROUNDEL => query(&ring, json!({"key": sensor_key(0)}), VALUES_A_DAY).await?,
+                    _ => {
+                        check_count(stream.read("sensor.room").await?.len(), VALUES_A_DAY)?;
+                        start.elapsed().as_secs_f64() * 1e3
+                    }
+                };
+                figures.add(DAY, system, READ, time_ms);
+            }
+        }
+        Ok(figures.into_vec())
+    })
+}
+
+fn month(context: &Context) -> Result<Vec<Figure>, Fault> {
+    let (ring, mut figures) = (Ring::of_three(context)?, Figures::default());
+    add_memory(&mut figures, EMPTY, &ring)?;
+    keep_history(&ring, "sensor/", 1)?;
+    let batches_a_day = (context.readings / DAYS) as usize / SENSORS / BATCH;
+    let (a_day, mut days) = (batches_a_day * BATCH, Vec::new());
+    event_loop(async {
+        let mut sensors = Sensor::all(&ring, SENSORS, SENSORS, BATCH).await?;
+        for _ in 0..DAYS {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            days.push(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64 - 100);
+            let reports = sensors.iter_mut().map(async |sensor| {
+                for _ in 0..batches_a_day {
+                    sensor.once(0).await?;
+                }
+                Ok::<_, Fault>(())
+            });
+            futures_util::future::try_join_all(reports).await?;
+        }
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let end_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64 - 10_000;
+        let charts = [(ROUNDEL, DAYS as usize), (ONE_DAY, 1)];
+        for rep in context.repetitions() {
+            for (system, count) in rotated(&charts, rep) {
+                let from_ms = days[days.len() - count];
+                let params = json!({"key": sensor_key(rep % SENSORS), "from_ms": from_ms,
+                    "step_ms": (end_ms - from_ms).div_ceil(STEPS)});
+                let time_ms = query(&ring, params, a_day * count).await?;
+                figures.add(MONTH, system, CHART, time_ms);
+            }
+        }
+        Ok(())
+    })?;
+    add_memory(&mut figures, ROUNDEL, &ring)?;
+    let values = (a_day * SENSORS) as f64 * DAYS as f64;
+    let bytes = disk_bytes(&ring.dir().join("node-1"))?;
+    figures.add(MONTH, ROUNDEL, DISK, bytes as f64 / values);
+    Ok(figures.into_vec())
+}
+
+fn add_memory(figures: &mut Figures, system: &str, ring: &Ring) -> Result<(), Fault> {
+    let usage = usage_of_all(&ring.processes)?;
+    let each_mb = |bytes: f64| bytes / 1e6 / ring.processes.len() as f64;
+    figures.add(MONTH, system, MEMORY, each_mb(usage.rss_bytes));
+    figures.add(MONTH, system, ANONYMOUS, each_mb(usage.anon_bytes));
+    Ok(())
+}
+
+/// Returns the space that is allocated to the files below a folder.
+fn disk_bytes(folder: &Path) -> std::io::Result<u64> {
+    let size = |entry: std::io::Result<fs::DirEntry>| {
+        let entry = entry?;
+        match entry.metadata()? {
+            data if data.is_dir() => disk_bytes(&entry.path()),
+            data => Ok(data.blocks() * 512),
+        }
+    };
+    fs::read_dir(folder)?.map(size).sum()
+}
