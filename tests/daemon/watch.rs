@@ -111,6 +111,35 @@ fn cli_watch_follows_key_to_newest_value_and_removal() {
 }
 
 #[test]
+fn a_waiting_watch_gets_no_value_after_its_token_is_revoked() {
+    keyed(|board| {
+        for key in ["a", "strong/a"] {
+            let created = board.call("create_token", json!({"name": "reader", "scope": "read"}));
+            let token = created.unwrap()["token"].take();
+            let fields = [
+                format!("Authorization: Bearer {}", token.as_str().unwrap()),
+                format!("Host: {}", board.address),
+                "Content-Type: application/json".to_owned(),
+            ];
+            put(board, key, "known");
+            let since = board.call("watch_items", json!({"prefix": key})).unwrap()["since"].take();
+            let watch = client::request("watch_items", json!({"prefix": key, "since": since}));
+            let client = board.client();
+            let waiting = thread::spawn(move || {
+                let fields = fields.each_ref().map(String::as_str);
+                client.request("POST /rpc", &fields, watch.to_string().as_bytes())
+            });
+            thread::sleep(Duration::from_millis(100));
+            let name = json!({"name": "reader"});
+            board.call("revoke_token", name).unwrap();
+            put(board, key, "secret");
+            let answer = waiting.join().unwrap().unwrap();
+            assert!(answer.body.contains("revoked"), "{}", answer.body);
+        }
+    });
+}
+
+#[test]
 fn an_etcd_watch_ends_when_its_token_is_revoked() {
     keyed(|board| {
         let created = board.call("create_token", json!({"name": "reader", "scope": "read"}));

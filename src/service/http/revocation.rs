@@ -1,6 +1,7 @@
 //! Ends the requests that are open when their credentials are revoked. `file/access` does the same
 //! for S3 keys, share links and public buckets.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use roundel_base::access::Caller;
@@ -64,25 +65,33 @@ pub(super) fn grant_of(service: &Service, request: &Request, caller: Caller) -> 
     }))
 }
 
-/// Returns once the credentials of a request that waits are no longer valid.
-pub(super) async fn until_revoked(service: &Service, request: &Request, principal: &Principal) {
-    let caller = principal.caller;
+/// Runs the work of a request. Returns `None` if its credentials are revoked while it waits.
+pub(super) async fn unless_revoked<T>(
+    service: &Service,
+    request: &Request,
+    principal: &Principal,
+    work: Pin<&mut impl Future<Output = T>>,
+) -> Option<T> {
     let then = service.keys();
-    loop {
-        service.sleep(GRANT_PERIOD).await;
-        let is_valid = match (
-            grant_of(service, request, caller),
-            &then.keyring,
-            &service.keys().keyring,
-        ) {
+    let is_revoked = || {
+        let grant = grant_of(service, request, principal.caller);
+        let is_valid = match (grant, &then.keyring, &service.keys().keyring) {
             (Some(grant), ..) => grant(),
             (None, Some(old), Some(new)) => new.find(&old.current.kid()).is_some(),
             _ => true,
         };
-        if !principal.key_changes.postpone_revocation() && !is_valid {
-            return;
+        !principal.key_changes.postpone_revocation() && !is_valid
+    };
+    let until_revoked = async {
+        service.sleep(GRANT_PERIOD).await;
+        while !is_revoked() {
+            service.sleep(GRANT_PERIOD).await;
         }
-    }
+    };
+    let answer = crate::race(work, until_revoked).await?;
+    // A change between two checks must not reach the client either.
+    let has_waited = service.ticket.as_ref().is_some_and(|it| it.has_waited());
+    (!has_waited || !is_revoked()).then_some(answer)
 }
 
 /// Returns the grant of a request for the page's event stream, if that needs credentials.

@@ -20,7 +20,7 @@ use crate::quota::has_credentials;
 use crate::rpc::{Dialect, RpcResponse};
 use crate::upnp::control::XML;
 use crate::upnp::device;
-use crate::{Failure, Service, race};
+use crate::{Failure, Service};
 
 /// The port that browsers use when a URL names none.
 const HTTP_PORT_DEFAULT: u16 = 80;
@@ -105,13 +105,7 @@ impl Service {
         };
         let work = std::pin::pin!(self.route_by_path(request, principal));
         let answer = match is_revocable {
-            true => {
-                race(
-                    work,
-                    super::revocation::until_revoked(self, request, principal),
-                )
-                .await
-            }
+            true => super::revocation::unless_revoked(self, request, principal, work).await,
             false => Some(work.await),
         };
         let answer = answer.unwrap_or_else(|| refuse(401, super::revocation::REVOKED))?;

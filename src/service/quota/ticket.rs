@@ -134,6 +134,11 @@ impl Ticket {
         lock(&self.state).derived_bytes += bytes;
     }
 
+    /// Returns whether the request is, or has been, a waiting call.
+    pub(crate) fn has_waited(&self) -> bool {
+        lock(&self.state).wait.is_some()
+    }
+
     /// Makes the request a waiting call.
     pub(crate) fn wait(&self) -> Result<Pause<'_>, Overload> {
         let mut state = lock(&self.state);
