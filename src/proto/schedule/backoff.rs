@@ -63,7 +63,8 @@ impl Streaks {
         let Some(key) = key else {
             return self.overall.fail(now, due);
         };
-        self.overall.count(due, now + BURST_TIME);
+        // A queue of changes that were all due at once must be reported too.
+        self.overall.count(now, now + BURST_TIME);
         let known = self.keys.remove(key).filter(|it| it.is_current(now));
         if self.keys.len() >= KEYS_MAX {
             let soonest = self.keys.iter().min_by_key(|(_, streak)| streak.until);

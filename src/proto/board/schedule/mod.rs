@@ -63,17 +63,24 @@ const FAILURES_REPORTED: u32 = 3;
 impl Scheduling {
     /// Returns the problems of rules that fail repeatedly, are behind or have dropped changes.
     pub(super) fn problems(&self, now: Now) -> impl Iterator<Item = Problem> {
-        let views = self.machine.views(now).into_iter();
-        let failing = views.filter(|view| view.failures >= FAILURES_REPORTED);
-        let failing = failing.map(|view| Script::Fails {
+        let mut failing = self.machine.views(now);
+        failing.retain(|view| view.failures >= FAILURES_REPORTED);
+        // The delays after failures are no reason to write less often.
+        let behind = self.machine.behind(now);
+        let behind =
+            Vec::from_iter(behind.filter(|name| failing.iter().all(|it| it.name != *name)));
+        let failing = failing.into_iter().map(|view| Script::Fails {
             name: view.name,
             failures: view.failures,
             wait: Duration::from_millis(view.waits_ms.unwrap_or_default()),
         });
         let overflowed = self.machine.overflowed(now);
-        let behind = self.machine.behind(now);
         failing
-            .chain(behind.map(|name| Script::FallsBehind(name.to_owned())))
+            .chain(
+                behind
+                    .into_iter()
+                    .map(|name| Script::FallsBehind(name.to_owned())),
+            )
             .chain(overflowed.map(|name| Script::DropsChanges(name.to_owned())))
             .map(Problem::from)
     }

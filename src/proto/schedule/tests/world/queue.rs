@@ -225,6 +225,16 @@ fn a_burst_counts_as_one_failure_and_delays_no_other_key() {
 }
 
 #[test]
+fn a_queue_of_changes_that_all_fail_is_a_series_of_failures() {
+    let mut world = calm(each(false), 5, |_, _, _| RunOutcome::Failed);
+    for _ in 0..100 {
+        world.put(0, "2/sensor", 1);
+    }
+    world.run_for(20_000);
+    assert!(world.failures(0) >= 3, "{}", world.failures(0));
+}
+
+#[test]
 fn a_failing_key_delays_only_itself_until_a_method_is_edited() {
     let mut world = calm(trigger(""), 5, |_, _, firing| match key_of(firing).0 {
         "2/bad" => RunOutcome::Failed,
