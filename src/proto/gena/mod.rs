@@ -353,11 +353,11 @@ impl Publisher {
         Ok(Granted { sid, seconds })
     }
 
-    /// Ends the oldest subscription of a host that is at its limit.
+    /// Ends the oldest subscription of a host that is at its limit; first one that loses events.
     fn make_room_for(&mut self, host: IpAddr) {
         let own = || self.subscriptions.iter().filter(|it| it.1.source == host);
         if own().count() >= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX
-            && let Some((oldest, _)) = own().min_by_key(|it| it.1.granted_at)
+            && let Some((oldest, _)) = own().min_by_key(|it| (it.1.failures == 0, it.1.granted_at))
         {
             self.subscriptions.remove(&oldest.clone());
         }
