@@ -143,7 +143,7 @@ enum Verb {
     Top(top::Args),
     /// Run a command while holding a ring-wide lock.
     Lock(lock::Args),
-    /// Print changes to strong keys, or run a command for each change.
+    /// Print changes to keys, or run a command for each change.
     Watch(watch::Args),
     /// Call a JSON-RPC method.
     Call(call::Args),
