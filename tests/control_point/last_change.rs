@@ -13,7 +13,7 @@ use crate::event::event_values;
 use crate::link::{act, create_link, owned_ring, subscribe};
 
 /// Returns the keys that a subscriber knows after the events in its output.
-fn known_keys(output: &str) -> BTreeMap<String, String> {
+pub fn known_keys(output: &str) -> BTreeMap<String, String> {
     let mut keys = BTreeMap::<String, String>::new();
     for event in event_values(output, "LastChange") {
         let text = event.as_str().unwrap();

@@ -1,7 +1,7 @@
 //! A strict third-party control point on another host uses a ring with an owner through a link.
 
 use roundel_test_support::lab::node::Node;
-use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::lab::{Board, Lab, ring};
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -53,9 +53,14 @@ pub fn subscribe(lab: &Lab, name: &str, url: &str) -> BackgroundProgram {
 
 /// Calls an action of `Bucket`. `line` has its name and its arguments.
 pub fn act(lab: &Lab, url: &str, line: &str) -> Result<Value, String> {
+    act_on(lab.board(2), url, line)
+}
+
+/// The same, from any host.
+pub fn act_on(host: &Board, url: &str, line: &str) -> Result<Value, String> {
     let words = Vec::from_iter(line.split(' '));
     let action = format!("{BUCKET}/{}", words[0]);
-    call(lab.board(2), url, &action, &words[1..])
+    call(host, url, &action, &words[1..])
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod last_change;
 mod library;
 mod light;
 mod link;
+mod maker;
 mod mdns;
 mod media;
 mod multicast;

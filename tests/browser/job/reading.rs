@@ -42,7 +42,7 @@ fn wait_for_chart(browser: &Browser, text: &str) {
 
 #[test]
 fn list_follows_keys_while_it_is_shown_and_polls_if_that_is_refused() {
-    as_owner(&["attic", "cellar"], |browser, _| {
+    as_owner(&["attic", "cellar"], |browser, boards| {
         browser.run(RECORD_CALLS);
         browser.go("data");
         wait_until_quiet(browser);
@@ -79,6 +79,17 @@ fn list_follows_keys_while_it_is_shown_and_polls_if_that_is_refused() {
             !shown.contains("lamp") && !shown.contains("History"),
             "{shown}"
         );
+
+        let on_board = |method: &'static str, params: Value| {
+            boards.with(move |ring| ring.board(1).call(method, params).unwrap())
+        };
+        on_board("set_published", json!(["lamp", true]));
+        on_board("put", json!(["public/door", "ajar"]));
+        browser.wait_for_text("#items", "second");
+        on_board("set_published", json!(["lamp", false]));
+        on_board("put", json!(["lamp", "third"]));
+        let text = "document.querySelector('#items').innerText";
+        browser.wait("no private key", &format!("!{text}.includes('lamp')"));
     });
 }
 
