@@ -232,4 +232,4 @@ pub use {
 
 // Only the bench uses these. They cannot be dev-dependencies, because those cannot be optional.
 #[cfg(feature = "bench")]
-use {scrypt as _, tonic_prost as _};
+use {async_nats as _, scrypt as _, tonic_prost as _};

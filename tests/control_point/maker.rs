@@ -108,7 +108,7 @@ fn sensors_are_followed_and_kept_while_a_board_dies() {
         until("the dashboard", TIMEOUT, || {
             match browser.run("return keys") {
                 keys if keys == expected => Ok(()),
-                keys => Err(keys),
+                keys => Err(keys.to_string()),
             }
         });
     });
