@@ -40,6 +40,8 @@ const SECRET_CHARS: std::ops::RangeInclusive<usize> = 22..=64;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of requests that a webhook accepts at once.
 const BURST_MAX: u32 = 20;
+/// A webhook for a prefix serves all sensors of a home, so it accepts this many times as much.
+const PREFIX_FACTOR: u32 = 10;
 
 /// The use of each webhook and link on this board, by the hash of its secret.
 pub(super) type Usages = BTreeMap<Id, Usage>;
@@ -67,7 +69,12 @@ impl Scripts<'_> {
 
     /// Counts a request. Returns `false` if it exceeds the webhook's rate.
     pub(crate) fn admit_hook_request(&self, hook: &Hook) -> bool {
-        self.admit_request(hook.digest, TokenBucket::new(BURST_MAX, REQUEST_INTERVAL))
+        let factor = match hook.target {
+            HookTarget::Prefix(_) => PREFIX_FACTOR,
+            _ => 1,
+        };
+        let rate = TokenBucket::new(BURST_MAX * factor, REQUEST_INTERVAL / factor);
+        self.admit_request(hook.digest, rate)
     }
 
     /// Returns the number of requests for a secret, and the seconds since the last one.
