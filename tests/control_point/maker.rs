@@ -2,9 +2,11 @@
 //! and a control point follow, the control point switches a lamp, and a board dies meanwhile.
 
 use std::collections::BTreeMap;
+use std::sync::mpsc::channel;
 
 use roundel_test_support::browser::Browser;
 use roundel_test_support::client::Client;
+use roundel_test_support::lab::netns::Agent;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::wait::until;
@@ -58,9 +60,34 @@ fn call(node: &Node, method: &str, params: Value) -> Value {
 /// Waits until a URL answers with a text.
 fn fetch(lab: &Lab, url: &str, expected: &str) {
     until(url, TIMEOUT, || {
-        let output = lab.board(LAPTOP).output("curl", &["-sm5", url]);
+        let output = lab.board(LAPTOP).output("curl", &["-fsSm5", url]);
+        assert!(!output.contains("error: 429"), "{output}");
         output.contains(expected).then_some(()).ok_or(output)
     });
+}
+
+/// Opens the dashboard with a URL and a token. The result waits until it shows certain keys.
+fn open_dashboard(host: &Agent, arguments: Value) -> impl FnOnce(Value) + use<> {
+    let ((start, started), (finish, finished)) = (channel(), channel::<Value>());
+    let dashboard = host.submit(move || {
+        let browser = Browser::start();
+        // The driver's own server is the other origin.
+        browser.open("http://127.0.0.1:9515/status");
+        browser.run(&format!("const [url, token] = {arguments}; {DASHBOARD}"));
+        start.send(()).unwrap();
+        let Ok(expected) = finished.recv() else {
+            return;
+        };
+        until("the dashboard", TIMEOUT, || {
+            let keys = browser.run("return keys");
+            (keys == expected).then_some(()).ok_or(keys.to_string())
+        });
+    });
+    started.recv().expect("the browser starts");
+    move |expected| {
+        finish.send(expected).unwrap();
+        dashboard.recv().expect("the dashboard is current");
+    }
 }
 
 #[test]
@@ -91,33 +118,15 @@ fn sensors_are_followed_and_kept_while_a_board_dies() {
     fetch(&lab, &link, "<UDN>");
     let arguments = ["--strict", "subscribe", &link, BUCKET];
     let panel = BackgroundProgram::start(&lab, LAPTOP, "panel", &upnp_client(), &arguments);
-    let events = format!("https://{}/kv/?prefix=home/", nodes[0].endpoint());
-    let (finish, finished) = std::sync::mpsc::channel::<BTreeMap<String, String>>();
-    let (start, started) = std::sync::mpsc::channel();
     let host = lab.board(LAPTOP).spawn_agent();
-    let dashboard = host.submit(move || {
-        let browser = Browser::start();
-        // The driver's own server is the other origin.
-        browser.open("http://127.0.0.1:9515/status");
-        browser.run(&format!(
-            "const [url, token] = {}; {DASHBOARD}",
-            json!([events, token])
-        ));
-        start.send(()).unwrap();
-        let expected = json!(finished.recv_timeout(TIMEOUT * 8).unwrap());
-        until("the dashboard", TIMEOUT, || {
-            match browser.run("return keys") {
-                keys if keys == expected => Ok(()),
-                keys => Err(keys.to_string()),
-            }
-        });
-    });
-    started.recv_timeout(TIMEOUT * 4).unwrap();
+    let events = format!("https://{}/kv/?prefix=home/", nodes[0].endpoint());
+    let expect_on_dashboard = open_dashboard(&host, json!([events, token]));
 
     let mut expected = BTreeMap::from([("home/lamp".to_owned(), "Value true".to_owned())]);
     for round in 0..ROUNDS {
         for sensor in 0..SENSORS {
-            let board = nodes[sensor % nodes.len()].endpoint();
+            // The sensors share a URL, apart from some whose board will die.
+            let board = nodes[if sensor < 16 { 2 } else { nodes.len() - 1 }].endpoint();
             fetch(
                 &lab,
                 &format!("http://{board}{hook}?s{sensor}={round}"),
@@ -132,8 +141,7 @@ fn sensors_are_followed_and_kept_while_a_board_dies() {
         }
     }
     panel.wait_until("the latest values", |output| known_keys(output) == expected);
-    finish.send(expected).unwrap();
-    dashboard.recv().expect("the dashboard is current");
+    expect_on_dashboard(json!(expected));
 
     for sensor in 0..SENSORS {
         let params = json!({"key": format!("home/s{sensor}")});

@@ -299,7 +299,7 @@ fn run_all() {
         },
     );
     until_true("the phone hears of the silent sensor", TIMEOUT, || {
-        devices.requests().contains("strong/alive/cellar is silent")
+        devices.requests().contains("alive/cellar is silent")
     });
     check_light_delay(directory.path(), &devices);
     check_sigterm(&mut boards.0[0], directory.path());

@@ -195,7 +195,7 @@ impl Sites<'_> {
         let read = read_settings(host, settings, last.origin.when()).await;
         let reason = "the settings could not be fetched";
         let text = read.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
-        let has_settings = text.is_some();
+        let is_too_early = text.is_none();
         let file = text.and_then(|text| serde_json::from_slice::<SettingsFile>(&text).ok());
         let Some(mut restore) = self.definitions().ring_restores.get(name).cloned() else {
             return Ok(());
@@ -226,12 +226,7 @@ impl Sites<'_> {
                     .import(&file.ring, &names, restore.is_earlier, context)
                     .await?
             }
-            None if !has_settings && restore.as_of_ms.is_some() => {
-                Some("The copy does not reach back to that time. Choose a later one.".to_owned())
-            }
-            None => Some(
-                "The copy had no readable settings. Set up the off-site copy again.".to_owned(),
-            ),
+            None => Some(without_settings(is_too_early && restore.as_of_ms.is_some()).to_owned()),
         };
         let notes = restore.note.take().into_iter().chain(refusal);
         restore.note = notes.reduce(|first, second| format!("{first} {second}"));
@@ -292,6 +287,14 @@ impl Sites<'_> {
             }
         }
         Ok(note)
+    }
+}
+
+/// Returns the note of a restore that has found no settings.
+fn without_settings(is_too_early: bool) -> &'static str {
+    match is_too_early {
+        true => "The copy does not reach back to that time. Choose a later one.",
+        false => "The copy had no readable settings. Set up the off-site copy again.",
     }
 }
 
