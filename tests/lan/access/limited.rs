@@ -115,6 +115,7 @@ fn limited_tokens_reach_only_their_prefix_or_bucket() {
     );
     call("set_history", json!({"default": true, "keep_s": 600}));
     call("set_history", json!({"bucket": "backup", "keep_s": 600}));
+    call("set_key_history", json!({"prefix": "a/", "keep_s": 3_600}));
     call("put", json!(["b", 1]));
     let lease = call("take_lock", json!({"name": "other", "ttl_s": 600}))["lease"].to_string();
     let tokens = [
