@@ -219,7 +219,7 @@ fn bad_requests_are_refused_and_change_nothing() {
             ("PUT /kv/k%", "A: a", b"1", 400, "%25"),
             ("PUT /kv/k%ff", "A: a", b"1", 400, "UTF-8"),
             ("PUT /kv/k?tll=1", "A: a", b"1", 400, "no parameter 'tll'"),
-            ("PUT /kv/k?ttl_s=9", "A: a", b"1", 400, "strong/k"),
+            ("PUT /kv/k?ttl_s=0", "A: a", b"1", 400, "ttl_s"),
             ("PUT /kv/k", "If-None-Match: *", b"1", 400, "strong/k"),
             ("POST /kv/k", "A: a", b"1", 405, "PUT"),
             ("DELETE /kv/?prefix=k", "A: a", b"", 405, "GET"),

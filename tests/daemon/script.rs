@@ -109,7 +109,7 @@ fn own_method_with_hyphens_is_refused_if_new_and_takes_precedence_if_restored() 
         let mut own = json!({"name": "add-count", "code": "function add_count() { return 7 }"});
         let refused = board.call("set_method", own.clone()).unwrap_err();
         assert!(reason(&refused).contains("built-in method"), "{refused}");
-        let program = json!({"program": {"methods": [own]}});
+        let program = json!({"methods": [own]});
         board.call("set_program", program).unwrap();
         assert_eq!(count("add-count").unwrap(), 7);
         assert_eq!(count("add_count").unwrap()["value"], 2);

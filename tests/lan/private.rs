@@ -224,8 +224,8 @@ fn claimed_board_brings_no_password_session_or_pending_call_into_keyed_ring() {
     // The batch is authorised before the board is accepted, and its second call runs afterwards.
     card.put("strong/other", "0").unwrap();
     let watch = pending::watch(card, "strong/none");
-    let invite = request("accept_node", json!({"node": "ab".repeat(32)}));
-    let waiting = curl(format!("https://{at}/rpc"), json!([watch, invite]));
+    let publish = request("set_published", json!(["leaked/", true]));
+    let waiting = curl(format!("https://{at}/rpc"), json!([watch, publish]));
     std::thread::sleep(Duration::from_secs(1));
     ring.call("accept_node", json!({"node": id})).unwrap();
     ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
@@ -233,7 +233,9 @@ fn claimed_board_brings_no_password_session_or_pending_call_into_keyed_ring() {
         ring.put("strong/none", "0").map_err(|it| it.message)
     });
     let waited: serde_json::Value = serde_json::from_str(&output(waiting)).unwrap();
-    assert_eq!(waited[1]["error"]["code"], -32_002, "{waited}");
+    assert_eq!(waited["error"]["code"], -32_002, "{waited}");
+    let published = card.call("get_published", json!({})).unwrap();
+    assert_eq!(published["prefixes"], json!(["public/"]));
     let rotated = output(curl(
         format!("https://{at}/rpc"),
         request("rotate_key", json!({})),
