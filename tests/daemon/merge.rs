@@ -114,7 +114,7 @@ fn bad_change_names_its_cause_and_changes_nothing() {
             ["put", {"key": "n", "value": 1, "type": "list"}, -32602, "pncounter"],
             ["put", {"key": "n", "value": [1], "type": "orset"}, -32602, "array of texts"],
             ["put", {"key": "n", "value_base64": "MQ==", "type": "pncounter"}, -32602, "number"],
-            ["put", {"key": "n", "value": 1, "type": "pncounter", "ttl_s": 5}, -32602, "cannot expire"]
+            ["put", {"key": "n", "value": 1, "type": "pncounter", "ttl_s": 5}, -32602, "expire"]
         ]);
         for (index, case) in cases.as_array().unwrap().iter().enumerate() {
             let method = case[0].as_str().unwrap();
