@@ -1,17 +1,16 @@
 //! Row 84: reading a day of one sensor, compared with a stream of NATS.
 //! Row 85: the disk, the memory and the charts of a month of twenty sensors.
 //!
-//! A put cannot be backdated, so the values are written as fast as possible. A "day" is then the
-//! last thirtieth of a sensor's values.
+//! A put cannot be backdated, so the values are written as fast as possible. The chart of a day
+//! is that of a further sensor, which has only a day's values.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use roundel::cli::bench::load::Operation;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -30,7 +29,7 @@ const DAY: u32 = 84;
 const MONTH: u32 = 85;
 /// One value every 5 s.
 const VALUES_A_DAY: usize = 17_280;
-const DAYS: u64 = 30;
+const DAYS: usize = 30;
 /// The puts of one request while a ring is filled.
 const BATCH: usize = 60;
 /// The steps of a chart.
@@ -38,6 +37,7 @@ const STEPS: u64 = 360;
 
 const NATS: &str = "NATS";
 const EMPTY: &str = "empty ring";
+const RESTARTED: &str = "after a restart";
 const ONE_DAY: &str = "a day";
 
 const READ: (&str, &str) = ("time to read 17,280 values", "ms");
@@ -60,6 +60,7 @@ pub const MONTH_ROW: Row = Row {
     goals: &[
         Goal::within(MONTH, DISK.0, 30.0),
         Goal::at_most(MONTH, MEMORY.0, 1.5, EMPTY),
+        Goal::compare(MONTH, MEMORY.0, EMPTY).for_system(RESTARTED),
         Goal::compare(MONTH, ANONYMOUS.0, EMPTY),
         Goal::at_most(MONTH, CHART.0, 3.0, ONE_DAY).when_quiet(),
     ],
@@ -147,42 +148,38 @@ fn day(context: &Context) -> Result<Vec<Figure>, Fault> {
 }
 
 fn month(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let (ring, mut figures) = (Ring::of_three(context)?, Figures::default());
+    let (mut ring, mut figures) = (Ring::of_three(context)?, Figures::default());
     add_memory(&mut figures, EMPTY, &ring)?;
     keep_history(&ring, "sensor/", 1)?;
-    let batches_a_day = (context.readings / DAYS) as usize / SENSORS / BATCH;
-    let (a_day, mut days) = (batches_a_day * BATCH, Vec::new());
+    let batches_a_day = context.readings as usize / DAYS / SENSORS / BATCH;
+    let days_of = |sensor: usize| if sensor < SENSORS { DAYS } else { 1 };
+    let start = Instant::now();
     event_loop(async {
-        let mut sensors = Sensor::all(&ring, SENSORS, SENSORS, BATCH).await?;
-        for _ in 0..DAYS {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-            days.push(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64 - 100);
-            let reports = sensors.iter_mut().map(async |sensor| {
-                for _ in 0..batches_a_day {
-                    sensor.once(0).await?;
-                }
-                Ok::<_, Fault>(())
-            });
-            futures_util::future::try_join_all(reports).await?;
-        }
-        tokio::time::sleep(Duration::from_secs(10)).await;
-        let end_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64 - 10_000;
-        let charts = [(ROUNDEL, DAYS as usize), (ONE_DAY, 1)];
-        for rep in context.repetitions() {
-            for (system, count) in rotated(&charts, rep) {
-                let from_ms = days[days.len() - count];
-                let params = json!({"key": sensor_key(rep % SENSORS), "from_ms": from_ms,
-                    "step_ms": (end_ms - from_ms).div_ceil(STEPS)});
-                let time_ms = query(&ring, params, a_day * count).await?;
-                figures.add(MONTH, system, CHART, time_ms);
-            }
-        }
-        Ok(())
+        let sensors = Sensor::all(&ring, SENSORS + 1, SENSORS + 1, BATCH).await?;
+        let reports = sensors.into_iter().enumerate();
+        let reports = reports.map(|(at, it)| fill_keys(vec![it], batches_a_day * days_of(at)));
+        futures_util::future::try_join_all(reports).await
     })?;
+    let step_ms = start.elapsed().as_millis() as u64 / STEPS + 1;
+    // The buffers are written, and the compactions end.
+    std::thread::sleep(Duration::from_secs(10));
+    let chart = |ring: &Ring, sensor: usize| {
+        let params = json!({"key": sensor_key(sensor), "step_ms": step_ms});
+        event_loop(query(ring, params, batches_a_day * BATCH * days_of(sensor)))
+    };
+    for rep in context.repetitions() {
+        for (system, sensor) in rotated(&[(ROUNDEL, rep % SENSORS), (ONE_DAY, SENSORS)], rep) {
+            figures.add(MONTH, system, CHART, chart(&ring, *sensor)?);
+        }
+    }
     add_memory(&mut figures, ROUNDEL, &ring)?;
-    let values = (a_day * SENSORS) as f64 * DAYS as f64;
+    let values = batches_a_day * BATCH * (DAYS * SENSORS + 1);
     let bytes = disk_bytes(&ring.dir().join("node-1"))?;
-    figures.add(MONTH, ROUNDEL, DISK, bytes as f64 / values);
+    figures.add(MONTH, ROUNDEL, DISK, bytes as f64 / values as f64);
+    ring.kill_and_restart()?;
+    ring.settle()?;
+    chart(&ring, 0)?;
+    add_memory(&mut figures, RESTARTED, &ring)?;
     Ok(figures.into_vec())
 }
 
