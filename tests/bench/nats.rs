@@ -83,14 +83,16 @@ impl Nats {
                 }
             }
         });
-        let client = self.connect(leader.await?).await?;
+        let leader = (leader.await).map_err(|_| Fault::new("NATS has elected no leader"))?;
+        let client = self.connect(leader).await?;
         let stream = client.get_stream(name).await?;
         Ok(Stream { client, stream })
     }
 }
 
 impl Stream {
-    /// Appends values to a subject, and waits until all are acknowledged.
+    /// Appends values to a subject, and waits until all replicas have them. A reader may be served
+    /// by any replica.
     pub async fn append(
         &self,
         subject: &str,
@@ -101,7 +103,19 @@ impl Stream {
             Ok(sent.await?.await.map(drop)?)
         };
         let writes = futures_util::stream::iter(values).map(append);
-        writes.buffered(WRITES_IN_FLIGHT).try_collect().await
+        let () = writes.buffered(WRITES_IN_FLIGHT).try_collect().await?;
+        let caught_up = async {
+            loop {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let cluster = self.stream.get_info().await?.cluster.unwrap_or_default();
+                if (cluster.replicas.iter()).all(|it| it.current && it.lag.unwrap_or(0) == 0) {
+                    // They apply what they have logged.
+                    tokio::time::sleep(Duration::from_secs(5)).await;
+                    return Ok(());
+                }
+            }
+        };
+        tokio::time::timeout(START_TIME_MAX, caught_up).await?
     }
 
     /// Reads all numbers of a subject with their times, through an ordered consumer.

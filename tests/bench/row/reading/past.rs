@@ -111,11 +111,11 @@ async fn query(ring: &Ring, mut params: Value, expected: usize) -> Result<f64, F
         let Some(next) = next else { break };
         params["before"] = json!(next);
     }
-    check_count(count, expected).map(|()| start.elapsed().as_secs_f64() * 1e3)
+    check_count(ROUNDEL, count, expected).map(|()| start.elapsed().as_secs_f64() * 1e3)
 }
 
-fn check_count(count: usize, expected: usize) -> Result<(), Fault> {
-    let fault = || Fault::new(format!("{count} values were read, not {expected}"));
+fn check_count(system: &str, count: usize, expected: usize) -> Result<(), Fault> {
+    let fault = || Fault::new(format!("{system} returned {count} values, not {expected}"));
     (count == expected).then_some(()).ok_or_else(fault)
 }
 
@@ -136,7 +136,7 @@ fn day(context: &Context) -> Result<Vec<Figure>, Fault> {
                 let time_ms = match *system {
                     ROUNDEL => query(&ring, json!({"key": sensor_key(0)}), VALUES_A_DAY).await?,
                     _ => {
-                        check_count(stream.read("sensor.room").await?.len(), VALUES_A_DAY)?;
+                        check_count(NATS, stream.read("sensor.room").await?.len(), VALUES_A_DAY)?;
                         start.elapsed().as_secs_f64() * 1e3
                     }
                 };
