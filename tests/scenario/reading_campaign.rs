@@ -30,7 +30,7 @@ const STEPS: usize = 30;
 const SETTLE_TIME: Duration = Duration::from_secs(70);
 const SHORT_TTL_S_MAX: u32 = 12;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 0] = [];
+const SAVED_SEEDS: [u64; 1] = [827];
 
 /// A put or a remove that may have taken effect.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ const ITEMS_MAX: usize = 4_096;
 const BYTES_MAX: usize = 2 << 20;
 
 /// The log of changes. A position is the number of the last change that a follower has.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Log {
     items: BTreeMap<u64, Item>,
     numbers: BTreeMap<Key, u64>,
@@ -20,6 +20,8 @@ pub(super) struct Log {
     /// The lowest position after which no change is missing.
     first: u64,
     last: u64,
+    /// The position of the last follower that began by reading all keys.
+    listed: u64,
 }
 
 impl Log {
@@ -27,15 +29,19 @@ impl Log {
     pub(super) fn new(cx: &mut Context) -> Self {
         let start = cx.rng.random_range(1 << 40..1 << 52);
         Log {
-            items: BTreeMap::new(),
-            numbers: BTreeMap::new(),
-            bytes: 0,
             first: start,
             last: start,
+            ..Log::default()
         }
     }
 
     pub(super) fn position(&self) -> u64 {
+        self.last
+    }
+
+    /// Returns the position for a follower that is about to read all keys.
+    pub(super) fn begin_listing(&mut self) -> u64 {
+        self.listed = self.last;
         self.last
     }
 
@@ -57,8 +63,11 @@ impl Log {
         (self.first, self.bytes) = (self.new_position(), 0);
     }
 
+    /// Returns the last record of a key, if every follower gets it. A listing after that record
+    /// may have found an older one, while the record was still on a single replica.
     pub(super) fn record_of(&self, key: &Key) -> Option<&Record> {
-        Some(&self.items.get(self.numbers.get(key)?)?.record)
+        let number = self.numbers.get(key).filter(|it| **it > self.listed)?;
+        Some(&self.items.get(number)?.record)
     }
 
     /// Appends a key's record, unless that is its last one.
@@ -95,5 +104,29 @@ impl Log {
             }
         }
         (page, self.last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundel_base::id::Id;
+    use roundel_base::version::{Stamp, Version};
+
+    #[test]
+    fn record_is_repeated_only_after_a_listing() {
+        let (stamp, node) = (Stamp(1), Id::ZERO);
+        let record = Record {
+            version: Version { stamp, node },
+            value: None,
+        };
+        let mut log = Log::default();
+        let count_after = |log: &mut Log, position| {
+            log.push(Key::new("a").unwrap(), record.clone());
+            log.after(position, "", false).0.len()
+        };
+        assert_eq!((count_after(&mut log, 0), count_after(&mut log, 1)), (1, 0));
+        let position = log.begin_listing();
+        assert_eq!(count_after(&mut log, position), 1);
     }
 }

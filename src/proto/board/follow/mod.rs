@@ -201,6 +201,7 @@ impl Feed {
 
     fn on_gap(&mut self) {
         self.log.clear();
+        self.reader.on_gap();
         self.has_news = true;
     }
 
@@ -223,7 +224,7 @@ impl Feed {
             let is_ready = is_late || self.reader.is_ready(&request.prefix);
             match cx.check_readings() {
                 Ok(()) if silent.is_empty() && is_ready => Ok(Followed {
-                    since: self.log.position(),
+                    since: self.log.begin_listing(),
                     changes: None,
                 }),
                 Ok(()) if !is_late => return false,

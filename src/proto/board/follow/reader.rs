@@ -42,7 +42,8 @@ pub(super) struct Reader {
     changed: BTreeMap<Key, Changed>,
     /// The keys of `changed`, oldest first.
     order: VecDeque<Key>,
-    running: Vec<(CallId, Key, Changed)>,
+    /// The reads with their reason, which a gap takes away.
+    running: Vec<(CallId, Key, Option<Changed>)>,
     /// The reads that may still start in this tick.
     pub(super) budget: u32,
     paused_until: Time,
@@ -96,6 +97,12 @@ impl Reader {
         fits
     }
 
+    /// Discards the results of the running reads. They may be older than what the followers are
+    /// about to list, and the commits that would correct them are lost.
+    pub(super) fn on_gap(&mut self) {
+        self.running.iter_mut().for_each(|it| it.2 = None);
+    }
+
     fn queue(&mut self, key: Key, new: Changed) {
         let known = self.changed.entry(key).or_insert_with_key(|key| {
             self.order.push_back(key.clone());
@@ -138,7 +145,7 @@ impl Reader {
                 continue;
             }
             let (id, consistency) = (cx.out.internal_call(), Consistency::Quorum);
-            self.running.push((id, key.clone(), changed));
+            self.running.push((id, key.clone(), Some(changed)));
             self.budget -= 1;
             let call = Box::new(Call::Get { key, consistency });
             cx.notify(Notice::Resume { id, call });
@@ -153,7 +160,9 @@ impl Reader {
         result: Result<Reply, CallError>,
         log: &mut Log,
     ) {
-        let (_, key, changed) = self.running.swap_remove(index);
+        let (_, key, Some(changed)) = self.running.swap_remove(index) else {
+            return;
+        };
         let (version, value) = match (result, changed.removal) {
             (Ok(Reply::Value { value, version, .. }), _) => (version, Some(value)),
             (Err(CallError::NotFound), Some(removal)) => (removal, None),
