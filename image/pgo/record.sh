@@ -34,6 +34,9 @@ load() {
     done
     repeat 2000 16 /kv/strong/ --request PUT --data 1234567890
     repeat 2000 16 /kv/strong/
+    "$binary" call set_key_history '["sensor/", 86400]' --node 127.0.0.1
+    repeat 15000 16 /kv/sensor/ --request PUT --data 21.5
+    repeat 1000 4 /kv/sensor/ --get --data 'history&step_ms=60000'
     "$binary" call set_bucket '["box"]' --node 127.0.0.1
     head -c 1000 /dev/urandom >small
     head -c 3000000 /dev/urandom >large

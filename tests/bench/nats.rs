@@ -100,7 +100,7 @@ impl Stream {
     ) -> Result<(), Fault> {
         let append = |value: String| async {
             let sent = self.client.publish(subject.to_owned(), value.into());
-            Ok(sent.await?.await.map(drop)?)
+            Ok::<_, Fault>(sent.await?.await.map(drop)?)
         };
         let writes = futures_util::stream::iter(values).map(append);
         let () = writes.buffered(WRITES_IN_FLIGHT).try_collect().await?;
