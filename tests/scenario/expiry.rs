@@ -104,6 +104,22 @@ fn expired_value_counts_as_absent_before_it_is_removed() {
 }
 
 #[test]
+fn removal_has_the_version_just_above_the_expired_value() {
+    let mut world = formed(3);
+    let Ok(Reply::Written { version, .. }) = put_for(&mut world, 0, "k", 5) else {
+        panic!("it is written");
+    };
+    world.run_for(SECOND * 60);
+    for node in &world.nodes {
+        let stored = &node.storage.items[&key("k")];
+        assert_eq!(
+            (stored.version, &stored.value),
+            (tombstone_of(version), &None)
+        );
+    }
+}
+
+#[test]
 fn replica_that_missed_a_later_write_neither_removes_it_nor_fires() {
     for stale in 0..3 {
         let mut world = formed(3);

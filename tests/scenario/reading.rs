@@ -105,12 +105,14 @@ fn reading_shares_the_commits_and_the_replicas_of_its_key() {
     };
     commits_of("first");
     assert_eq!(commits_of("s/a"), commits_of("other"));
+    // Repair has had no time to bring a missing segment.
+    put(&mut world, 0, "s/b", 1);
     for node in &world.nodes {
         let mut keys = node.storage.items.keys();
-        let has_segment = keys.any(|it| it.client_key() == Some("s/a"));
+        let has_segment = keys.any(|it| it.client_key() == Some("s/b"));
         assert_eq!(
             has_segment,
-            node.storage.items.contains_key(&crate::strong::key("s/a"))
+            node.storage.items.contains_key(&crate::strong::key("s/b"))
         );
     }
 }
