@@ -63,8 +63,8 @@ impl Log {
         (self.first, self.bytes) = (self.new_position(), 0);
     }
 
-    /// Returns the last record of a key, if every follower gets it. A listing after that record
-    /// may have found an older one, while the record was still on a single replica.
+    /// Returns the last record of a key, unless a follower has listed all keys since. That listing
+    /// may have missed the record while only one replica had it, so it must be logged again.
     pub(super) fn record_of(&self, key: &Key) -> Option<&Record> {
         let number = self.numbers.get(key).filter(|it| **it > self.listed)?;
         Some(&self.items.get(number)?.record)

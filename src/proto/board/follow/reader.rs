@@ -42,7 +42,7 @@ pub(super) struct Reader {
     changed: BTreeMap<Key, Changed>,
     /// The keys of `changed`, oldest first.
     order: VecDeque<Key>,
-    /// The reads with their reason, which a gap takes away.
+    /// Each read with the commits that caused it, or `None` if its result will be discarded.
     running: Vec<(CallId, Key, Option<Changed>)>,
     /// The reads that may still start in this tick.
     pub(super) budget: u32,
