@@ -5,6 +5,8 @@
 //! the buffer is full, the cache starts empty again, and the keys in use return with their next
 //! access. A board that stores little allocates little.
 //!
+//! A segment of readings grows with each write, so only its head is kept, for the committer.
+//!
 //! The cache holds only durable records: the committer updates it after a group's fsync and before
 //! its replies. A record that the reader found in the database is added only if no group was
 //! committed meanwhile, because it might be outdated ([`Generation`]).
@@ -15,6 +17,9 @@ use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
 use roundel_base::item::Key;
+use roundel_base::merge;
+
+use super::format::{self, Head};
 
 /// Bytes of all entries.
 const BYTES_MAX: usize = 2 * 1_024 * 1_024;
@@ -22,6 +27,10 @@ const BYTES_MAX: usize = 2 * 1_024 * 1_024;
 const ENTRY_BYTES_MAX: usize = 1_024;
 /// Bytes after each entry: its digest in the hash tree, or 0 if only the reader has seen it.
 const DIGEST_BYTES: usize = size_of::<u128>();
+/// A record takes a multiple of this, so that one of a similar length can take its place.
+const RECORD_BYTES_STEP: usize = 16;
+/// The segments whose heads are kept.
+const SEGMENTS_MAX: usize = 448;
 
 /// Identifies the contents of the database between two commits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,7 +54,8 @@ impl Entry {
     }
 
     fn digest(self) -> Range<usize> {
-        self.record().end..self.record().end + DIGEST_BYTES
+        let start = self.key().end + self.record().len().next_multiple_of(RECORD_BYTES_STEP);
+        start..start + DIGEST_BYTES
     }
 }
 
@@ -55,6 +65,7 @@ pub(super) struct Cache {
     /// Entries by the hash of their key. Keys with the same hash displace each other.
     entries: HashMap<u64, Entry>,
     buffer: Vec<u8>,
+    segments: HashMap<Key, (Head, u128)>,
     generation: Generation,
 }
 
@@ -77,6 +88,12 @@ impl Cache {
         })
     }
 
+    /// Returns the head and the digest of a segment that was written recently.
+    pub fn segment(&self, key: &Key) -> Option<(Head, u128)> {
+        key.client_key()?;
+        self.segments.get(key).copied()
+    }
+
     /// Returns the generation to pass to [`Cache::fill`] after a read of the database.
     pub fn generation(&self) -> Generation {
         self.generation
@@ -92,7 +109,16 @@ impl Cache {
     /// Applies a durable write. `None` deletes the key.
     pub fn update(&mut self, key: &Key, record: Option<&[u8]>, digest: u128) {
         self.generation.0 += 1;
-        self.set(key, record, digest);
+        if key.client_key().is_none() {
+            return self.set(key, record, digest);
+        } else if self.segments.len() >= SEGMENTS_MAX {
+            self.segments.clear();
+        }
+        let head = record.and_then(|it| format::decode_head(it).ok());
+        match head.filter(|it| merge::kind_of(&it.version).is_none()) {
+            Some(head) => self.segments.insert(key.clone(), (head, digest)),
+            None => self.segments.remove(key),
+        };
     }
 
     /// Forgets all records, because the database was closed or replaced.
@@ -111,28 +137,32 @@ impl Cache {
             self.entries.remove(&hash);
             return;
         };
-        if let Some(entry) = self.entries.get(&hash)
-            && entry.record().len() == record.len()
-            && self.buffer[entry.key()] == *key
-        {
-            self.buffer[entry.digest()].copy_from_slice(&digest.to_ne_bytes());
-            return self.buffer[entry.record()].copy_from_slice(record);
-        }
-        if self.buffer.len() + key.len() + record.len() + DIGEST_BYTES > BYTES_MAX {
-            self.entries.clear();
-            self.buffer.clear();
-        }
-        // The kernel provides the pages only when they are first written.
-        self.buffer.reserve_exact(BYTES_MAX - self.buffer.len());
-        let entry = Entry {
-            start: self.buffer.len() as u32,
+        let mut entry = Entry {
+            start: 0,
             key_bytes: key.len() as u16,
             record_bytes: record.len() as u16,
         };
-        self.entries.insert(hash, entry);
-        self.buffer.extend_from_slice(key);
-        self.buffer.extend_from_slice(record);
-        self.buffer.extend_from_slice(&digest.to_ne_bytes());
+        let bytes = entry.digest().end;
+        let fits = |it: &&mut Entry| {
+            it.digest().end - it.key().start == bytes && self.buffer[it.key()] == *key
+        };
+        if let Some(former) = self.entries.get_mut(&hash).filter(fits) {
+            entry.start = former.start;
+            *former = entry;
+        } else {
+            if self.buffer.len() + bytes > BYTES_MAX {
+                self.entries.clear();
+                self.buffer.clear();
+            }
+            // The kernel provides the pages only when they are first written.
+            self.buffer.reserve_exact(BYTES_MAX - self.buffer.len());
+            entry.start = self.buffer.len() as u32;
+            self.entries.insert(hash, entry);
+            self.buffer.extend_from_slice(key);
+            self.buffer.resize(entry.digest().end, 0);
+        }
+        self.buffer[entry.record()].copy_from_slice(record);
+        self.buffer[entry.digest()].copy_from_slice(&digest.to_ne_bytes());
     }
 }
 
@@ -182,12 +212,19 @@ mod tests {
         assert_eq!(cache.get(&key(0)), None);
     }
 
+    #[test]
+    fn sensor_whose_values_vary_in_length_keeps_its_place() {
+        let mut cache = Cache::default();
+        (0..100).for_each(|number| cache.update(&key(1), Some(&[7; 48][number % 5..]), 1));
+        assert_eq!(cache.buffer.len(), "key 1".len() + 48 + DIGEST_BYTES);
+    }
+
     proptest! {
         #[test]
         fn cache_has_the_last_write_unless_that_is_large(
             writes in prop::collection::vec(
                 (0..8_usize, prop::option::of((any::<u8>(), prop::sample::select(
-                    vec![0, 42, 43, 1_019, 1_020, 70_000],
+                    vec![0, 42, 43, 49, 1_019, 1_020, 70_000],
                 )))),
                 0..64,
             ),

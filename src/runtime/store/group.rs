@@ -254,7 +254,15 @@ impl<'a> Group<'a> {
         if self.slots.contains_key(key) {
             return Ok(());
         }
-        let cached = lock(&self.shared.cache).get_with_digest(key).map(Slot::of);
+        let cache = lock(&self.shared.cache);
+        let cached = match cache.segment(key) {
+            Some((head, digest)) => Some(Ok(Slot {
+                digest: Some(digest),
+                ..Slot::new(KeyState::Record(head))
+            })),
+            None => cache.get_with_digest(key).map(Slot::of),
+        };
+        drop(cache);
         let found = match cached {
             Some(slot) => Ok(Some(slot)),
             None => {

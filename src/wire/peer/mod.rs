@@ -476,7 +476,7 @@ fn read<'a, T: Deserialize<'a>>(payload: &'a [u8], kind: u8) -> Result<T, Messag
 }
 
 /// The initial capacity of the encoding buffer, which nearly all frames fit.
-const FRAME_BYTES_USUAL: usize = 256;
+const FRAME_BYTES_USUAL: usize = 512;
 
 /// Returns a buffer that starts with room for the header of a frame.
 fn frame_buffer() -> Vec<u8> {

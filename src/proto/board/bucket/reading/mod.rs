@@ -34,6 +34,8 @@ struct Segment {
     /// `None` for a reading that has moved to another segment.
     readings: Vec<Option<Reading>>,
     bytes: usize,
+    /// Further readings of the key are appended to it.
+    is_open: bool,
     /// The timestamp of the latest change.
     changed: Stamp,
     /// The running operations that write it.
@@ -91,18 +93,16 @@ impl Readings {
     }
 
     fn drop_if_done(&mut self, number: u64) {
-        let is_done = self.segments.get(&number).is_some_and(|it| {
-            it.writers == 0 && it.buffered.is_none() && self.open.get(&it.key) != Some(&number)
-        });
-        if is_done {
+        let is_done = |it: &Segment| it.writers == 0 && it.buffered.is_none() && !it.is_open;
+        if self.segments.get(&number).is_some_and(is_done) {
             self.segments.remove(&number);
         }
     }
 
-    fn close(&mut self, key: &Key) {
-        if let Some(number) = self.open.remove(key) {
-            self.drop_if_done(number);
-        }
+    /// Closes a segment that has been taken out of `open`.
+    fn close(&mut self, number: u64) {
+        self.segments.get_mut(&number).expect("it was open").is_open = false;
+        self.drop_if_done(number);
     }
 
     /// Appends a reading, whose timestamp was just drawn.
@@ -121,18 +121,13 @@ impl Readings {
         let place = Place(number, segment.readings.len() - 1);
         if segment.readings.len() >= READINGS_MAX || segment.bytes >= SEGMENT_BYTES_MAX {
             // The caller is about to hold the segment.
+            segment.is_open = false;
             self.open.remove(key);
         }
         place
     }
 
     fn open_segment(&mut self, cx: &mut Context, key: &Key, opened: Stamp) -> u64 {
-        self.close(key);
-        if self.open.len() >= OPEN_MAX {
-            let is_open = |(number, it): &(&u64, &Segment)| self.open.get(&it.key) == Some(number);
-            let oldest = self.segments.iter().find(is_open);
-            (oldest.map(|it| it.1.key.clone())).inspect(|key| self.close(key));
-        }
         let name = SegmentName::new(key, opened, &cx.me).to_key();
         // Computed before the key is cloned, so that all writes of the segment share one hash.
         name.cell();
@@ -143,13 +138,19 @@ impl Readings {
             opened_at: cx.now.time,
             readings: Vec::new(),
             bytes: 0,
+            is_open: true,
             changed: opened,
             writers: 0,
             buffered: None,
         };
         let number = cx.out.next_id();
         self.segments.insert(number, segment);
-        self.open.insert(key.clone(), number);
+        let mut former = self.open.insert(key.clone(), number);
+        if self.open.len() > OPEN_MAX {
+            let oldest = self.segments.values().find(|it| it.is_open);
+            former = oldest.and_then(|it| self.open.remove(&it.key));
+        }
+        former.inspect(|it| self.close(*it));
         number
     }
 
@@ -181,7 +182,7 @@ impl Bucket {
             (readings.settings, readings.rules) = (settings, Rules::of(program));
             // The next write of an open segment would bring purged readings back.
             while let Some((_, number)) = readings.open.pop_first() {
-                readings.drop_if_done(number);
+                readings.close(number);
             }
             self.flush_readings(cx);
         }
