@@ -313,6 +313,14 @@ impl Db {
         self.wait_for_sealed(1)
     }
 
+    /// Starts a flush of the metas if they take more memory than a board at rest should.
+    pub fn trim_metas(&self) -> fjall::Result<()> {
+        if self.metas.tree.active_memtable().size() > memtable::METAS_BYTES_AT_REST {
+            self.metas.rotate_memtable()?;
+        }
+        Ok(())
+    }
+
     /// Merges an item by version, without a sync and without updating the tree or the counts.
     pub fn merge_unhashed(&self, Item { key, record }: &Item) -> fjall::Result<()> {
         let stored = self.items.get(key.to_bytes())?;

@@ -13,6 +13,10 @@
 pub(super) const MIB: u64 = 1_024 * 1_024;
 /// The mean size for items, and for metas, which get a cell of the hash tree with each item.
 pub(super) const BYTES: u64 = 2 * MIB;
+/// The size at which the periodic check flushes the metas. That check is too rare to pause a busy
+/// board. A board with a few sensors would otherwise hold megabytes of outdated sums. Items are not
+/// flushed early, because their compactions are large and wear the SD card.
+pub(super) const METAS_BYTES_AT_REST: u64 = MIB * 3 / 4;
 /// The mean size for rows. They include the log of the strong keys, and entries that are deleted
 /// before a flush never reach a table.
 pub(super) const ROWS_BYTES: u64 = 4 * MIB;

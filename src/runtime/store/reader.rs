@@ -7,6 +7,7 @@ use std::iter;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::Keyspace;
@@ -29,6 +30,8 @@ use super::{Shared, StoreReply, format, probe, salvage};
 
 /// Replies to loads of single keys that are sent together, so that the driver wakes once for all.
 const REPLIES_HELD_MAX: usize = 32;
+/// After this long without a load, the thread returns the memory of the last pages.
+const IDLE_TIME: Duration = Duration::from_secs(2);
 
 /// The record filter of [`Load::Page`] and [`Load::Heads`].
 struct Filter<'a> {
@@ -79,7 +82,7 @@ impl Reader {
     pub fn run(self) {
         self.shared.wait_for_opening();
         let mut replies = Vec::new();
-        while let Ok(first) = self.queue.recv() {
+        while let Some(first) = self.next_load() {
             for (id, load) in iter::once(first).chain(self.queue.try_iter()) {
                 self.shared.loads_waiting.release(0);
                 if let Load::Scrub(step) = load {
@@ -97,6 +100,13 @@ impl Reader {
             }
             self.send(&mut replies);
         }
+    }
+
+    fn next_load(&self) -> Option<(LoadId, Load)> {
+        self.queue.recv_timeout(IDLE_TIME).ok().or_else(|| {
+            crate::allocator::give_back_pages();
+            self.queue.recv().ok()
+        })
     }
 
     fn send(&self, replies: &mut Vec<StoreReply>) {

@@ -36,6 +36,10 @@ impl Committer {
         self.resume_if_space();
         let (prober, state) = (&self.shared.prober, self.shared.status().state);
         if prober.run(Probe::Space).is_ok() && state == State::Open {
+            if self.space.admit(Kind::Put).is_ok() {
+                // After an error the database refuses the next commit, which reports it.
+                let _ = read_lock(&self.shared.db).as_ref().map(Db::trim_metas);
+            }
             if *self.shared.is_raised.borrow() && self.may_have_lost_blocks() {
                 self.shared.blocks.send(Job::Start);
             }
