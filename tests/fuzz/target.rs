@@ -111,15 +111,18 @@ pub fn run(name: &str, bytes: &[u8]) {
 
 /// A segment of readings, and a value from which a query takes a field and a number.
 fn readings(bytes: &[u8]) {
-    use roundel::base::reading::segment::{Reading, decode};
+    use roundel::base::reading::segment::{Reading, encode};
     use roundel::base::version::Stamp;
     let (bytes, stamp) = (bytes::Bytes::copy_from_slice(bytes), Stamp(1 << 56));
     for (step_ms, field) in [(None, Some("a.b".into())), (Some(1_000), None)] {
         let all = Stamp(0)..Stamp(u64::MAX);
         let mut window = roundel::service::reading::window::Window::new(all, 9, step_ms, field);
         let value = Value::Json(bytes.clone());
-        window.add(Reading { stamp, value });
-        decode(stamp, &bytes).for_each(|it| window.add(it));
+        window.add(
+            stamp,
+            encode(stamp, [Reading { stamp, value }].iter()).bytes(),
+        );
+        window.add(stamp, &bytes);
         window.trim();
         assert!(window.readings.len() + window.steps.len() <= 9);
     }

@@ -54,7 +54,7 @@ pub fn readings(world: &mut World, at: usize, name: &str) -> Vec<(Stamp, u64)> {
     for item in items {
         let opened = SegmentName::of(&item.key).unwrap().opened;
         for it in segment::decode(opened, item.record.value.unwrap().bytes()) {
-            all.push((it.stamp, serde_json::from_slice(it.value.bytes()).unwrap()));
+            all.push((it.stamp, serde_json::from_slice(it.bytes).unwrap()));
         }
     }
     all.sort();

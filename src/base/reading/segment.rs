@@ -29,6 +29,34 @@ pub struct Reading {
     pub value: Value,
 }
 
+/// A reading that borrows its value from a segment.
+#[derive(Clone, Copy, Debug)]
+pub struct Encoded<'a> {
+    /// The timestamp of the write.
+    pub stamp: Stamp,
+    /// The value is not JSON.
+    pub is_binary: bool,
+    /// The value.
+    pub bytes: &'a [u8],
+}
+
+impl Encoded<'_> {
+    /// Returns a reading that shares the buffer of its segment.
+    ///
+    /// # Panics
+    /// If the value is not part of `segment`.
+    pub fn to_reading(self, segment: &Bytes) -> Reading {
+        let bytes = segment.slice_ref(self.bytes);
+        Reading {
+            stamp: self.stamp,
+            value: match self.is_binary {
+                true => Value::Binary(bytes),
+                false => Value::Json(bytes),
+            },
+        }
+    }
+}
+
 /// The parts of a segment's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentName<'a> {
@@ -99,20 +127,16 @@ pub fn encode<'a>(opened: Stamp, readings: impl Iterator<Item = &'a Reading> + C
     Value::Binary(encoded.into())
 }
 
-/// Decodes the readings of a segment, up to any that is malformed. They share its buffer.
-pub fn decode(opened: Stamp, segment: &Bytes) -> impl Iterator<Item = Reading> {
-    let mut rest = &segment[..];
+/// Decodes the readings of a segment, up to any that is malformed.
+pub fn decode(opened: Stamp, mut segment: &[u8]) -> impl Iterator<Item = Encoded<'_>> {
     std::iter::from_fn(move || {
-        let entry = postcard::take_from_bytes::<(u32, u16, bool, &[u8])>(rest);
-        let ((offset_ms, counter, is_binary, bytes), tail) = entry.ok()?;
-        rest = tail;
-        let bytes = segment.slice_ref(bytes);
-        Some(Reading {
+        let entry = postcard::take_from_bytes::<(u32, u16, bool, &[u8])>(segment);
+        let ((offset_ms, counter, is_binary, bytes), rest) = entry.ok()?;
+        segment = rest;
+        Some(Encoded {
             stamp: Stamp::new(opened.wall_ms() + u64::from(offset_ms), counter),
-            value: match is_binary {
-                true => Value::Binary(bytes),
-                false => Value::Json(bytes),
-            },
+            is_binary,
+            bytes,
         })
     })
 }
@@ -148,7 +172,8 @@ mod tests {
             });
             let (opened, readings) = (Stamp::new(opened_ms, 0), Vec::from_iter(readings));
             let encoded = encode(opened, readings.iter());
-            prop_assert_eq!(Vec::from_iter(decode(opened, encoded.bytes())), readings);
+            let decoded = decode(opened, encoded.bytes()).map(|it| it.to_reading(encoded.bytes()));
+            prop_assert_eq!(Vec::from_iter(decoded), readings);
         }
     }
 

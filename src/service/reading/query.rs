@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use roundel_base::item::Key;
-use roundel_base::reading::segment::{self, SPAN_MS};
+use roundel_base::reading::segment::SPAN_MS;
 use roundel_base::strong::is_strong;
 use roundel_base::version::Stamp;
 use roundel_wire::jsonrpc::Code;
@@ -129,7 +129,7 @@ pub async fn get_key_history(
     segments.skip_to(key.as_str(), window.range.end);
     while let Some(page) = segments.next(service.board()).await? {
         for stored in &page {
-            segment::decode(stored.opened, &stored.bytes).for_each(|it| window.add(it));
+            window.add(stored.opened, &stored.bytes);
         }
         window.trim();
         let start_ms = window.range.start.wall_ms();

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use bytes::Bytes;
 use serde_json::value::RawValue;
 
-use roundel_base::item::Value;
-use roundel_base::reading::segment::Reading;
+use roundel_base::reading::segment::{self, Reading};
 use roundel_base::version::Stamp;
 
 /// The text of a reply is limited to about this size.
@@ -22,6 +22,23 @@ pub struct Summary {
     pub min: f64,
     pub mean: f64,
     pub max: f64,
+}
+
+impl Summary {
+    const EMPTY: Summary = Summary {
+        count: 0,
+        min: f64::INFINITY,
+        mean: 0.0,
+        max: f64::NEG_INFINITY,
+    };
+
+    fn add(&mut self, number: f64) {
+        self.count += 1;
+        // A sum could overflow.
+        let weight = 1.0 / self.count as f64;
+        self.mean += number * weight - self.mean * weight;
+        (self.min, self.max) = (self.min.min(number), self.max.max(number));
+    }
 }
 
 /// The newest part of a range of a key's history.
@@ -62,31 +79,32 @@ impl Window {
         }
     }
 
-    /// Adds a reading, if it is in the range.
-    pub fn add(&mut self, Reading { stamp, value }: Reading) {
-        if !self.range.contains(&stamp) {
-            return;
-        }
-        let value = match &self.field {
-            Some(path) => member(&value, path),
-            None => Some(value),
-        };
-        match (self.step_ms, value) {
-            (None, Some(value)) => self.readings.push(Reading { stamp, value }),
-            (Some(step_ms), Some(value)) if let Some(number) = number(&value) => {
-                let start_ms = stamp.wall_ms() - stamp.wall_ms() % step_ms;
-                let step = self.steps.entry(start_ms).or_insert(Summary {
-                    count: 0,
-                    min: number,
-                    mean: 0.0,
-                    max: number,
-                });
-                step.count += 1;
-                // A sum could overflow.
-                step.mean += number / step.count as f64 - step.mean / step.count as f64;
-                (step.min, step.max) = (step.min.min(number), step.max.max(number));
+    /// Adds the readings of a segment that are in the range.
+    pub fn add(&mut self, opened: Stamp, segment: &Bytes) {
+        // Consecutive readings mostly share their step.
+        let mut current: Option<(Range<u64>, &mut Summary)> = None;
+        for mut it in segment::decode(opened, segment).filter(|it| self.range.contains(&it.stamp)) {
+            if let Some(path) = &self.field {
+                let Some(bytes) = member(it.bytes, path).filter(|_| !it.is_binary) else {
+                    self.skipped += 1;
+                    continue;
+                };
+                it.bytes = bytes;
             }
-            _ => self.skipped += 1,
+            let (Some(step_ms), time_ms) = (self.step_ms, it.stamp.wall_ms()) else {
+                self.readings.push(it.to_reading(segment));
+                continue;
+            };
+            match (number(it.bytes), &mut current) {
+                (None, _) => self.skipped += 1,
+                (Some(number), Some((times, step))) if times.contains(&time_ms) => step.add(number),
+                (Some(number), _) => {
+                    let start_ms = time_ms - time_ms % step_ms;
+                    let step = self.steps.entry(start_ms).or_insert(Summary::EMPTY);
+                    step.add(number);
+                    current = Some((start_ms..start_ms.saturating_add(step_ms), step));
+                }
+            }
         }
     }
 
@@ -124,15 +142,12 @@ impl Window {
 }
 
 /// Returns a member of a JSON object. Dots in `path` lead into nested objects.
-fn member(value: &Value, path: &str) -> Option<Value> {
-    let Value::Json(bytes) = value else {
-        return None;
-    };
-    let (mut text, mut path) = (str::from_utf8(bytes).ok()?, path);
+fn member<'a>(json: &'a [u8], mut path: &str) -> Option<&'a [u8]> {
+    let mut text = str::from_utf8(json).ok()?;
     loop {
         let members: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
         if let Some(found) = members.get(path) {
-            return Some(Value::Json(bytes.slice_ref(found.get().as_bytes())));
+            return Some(found.get().as_bytes());
         }
         let (name, rest) = path.split_once('.')?;
         (text, path) = (members.get(name)?.get(), rest);
@@ -140,26 +155,33 @@ fn member(value: &Value, path: &str) -> Option<Value> {
 }
 
 /// Returns the number in a value. Devices also send it as text, and a switch sends true or false.
-fn number(value: &Value) -> Option<f64> {
-    let text = str::from_utf8(value.bytes()).ok()?.trim();
-    match text.trim_matches('"').trim() {
+fn number(value: &[u8]) -> Option<f64> {
+    let text = str::from_utf8(value).ok()?;
+    let number = text.parse().ok();
+    let number = number.or_else(|| match text.trim().trim_matches('"').trim() {
         "true" => Some(1.0),
         "false" => Some(0.0),
-        text => text.parse().ok().filter(|it: &f64| it.is_finite()),
-    }
+        text => text.parse().ok(),
+    });
+    number.filter(|it: &f64| it.is_finite())
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use roundel_base::item::Value;
 
     use super::*;
 
     const ALL: Range<Stamp> = Stamp(0)..Stamp(u64::MAX);
 
-    fn reading(time_ms: u64, text: &str) -> Reading {
-        let (stamp, value) = (Stamp::new(time_ms, 0), Value::Json(text.to_owned().into()));
-        Reading { stamp, value }
+    /// Adds one segment with these times and texts.
+    fn add<'a>(window: &mut Window, readings: impl IntoIterator<Item = (u64, &'a str)>) {
+        let readings = Vec::from_iter(readings.into_iter().map(|(time_ms, text)| Reading {
+            stamp: Stamp::new(time_ms, 0),
+            value: Value::Json(text.to_owned().into()),
+        }));
+        window.add(Stamp(0), segment::encode(Stamp(0), readings.iter()).bytes());
     }
 
     #[test]
@@ -168,9 +190,12 @@ mod tests {
         let texts = [
             "1", "\"2.5\"", "true", "\"off\"", "\"NaN\"", "1e999", "{}", "-0.5",
         ];
-        (texts.iter()).for_each(|it| window.add(reading(19, it)));
-        window.add(reading(20, "1e308"));
-        window.add(reading(21, "1e308"));
+        let texts = texts.map(|it| (19, it));
+        add(
+            &mut window,
+            [&texts[..2], &[(20, "1e308")], &texts[2..]].concat(),
+        );
+        add(&mut window, [(21, "1e308")]);
         let summary = |count, min, mean, max| Summary {
             count,
             min,
@@ -186,10 +211,10 @@ mod tests {
 
     #[test]
     fn field_is_a_member_or_a_path() {
-        let value = reading(0, r#"{"a.b": 1, "c": {"d": [2]}, "\u0065": 3}"#).value;
-        let found = ["a.b", "c.d", "e", "c.x", "a"].map(|it| member(&value, it));
+        let value = br#"{"a.b": 1, "c": {"d": [2]}, "\u0065": 3}"#;
+        let found = ["a.b", "c.d", "e", "c.x", "a"].map(|it| member(value, it));
         let expected = [Some("1"), Some("[2]"), Some("3"), None, None];
-        assert_eq!(found, expected.map(|it| it.map(|it| reading(0, it).value)));
+        assert_eq!(found, expected.map(|it| it.map(str::as_bytes)));
     }
 
     proptest! {
@@ -201,7 +226,7 @@ mod tests {
             loop {
                 let mut window = Window::new(ALL.start..end, usize::MAX, None, None);
                 for page in times.chunks(7) {
-                    page.iter().for_each(|it| window.add(reading(*it, &text)));
+                    add(&mut window, page.iter().map(|it| (*it, &*text)));
                     window.trim();
                 }
                 found.splice(..0, window.readings.iter().map(|it| it.stamp.wall_ms()));
