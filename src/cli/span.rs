@@ -7,55 +7,42 @@ use crate::output::out::counted;
 pub(crate) const DAY_S: u64 = 86_400;
 const KEEP_DAYS_MAX: u64 = 3_650;
 const EXPECTED_FORMAT: &str =
-    "expected a whole number followed by s, m, h or d, such as 15s, 45m, 12h or 30d";
+    "expected a whole number and a unit, such as 15s, 45m, 12h, 30d, 4w, 6mo or 1y";
 
 /// Parses a non-zero duration.
 ///
 /// # Errors
 /// A description of the expected format.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let unit = match text.chars().last() {
-        Some('s') => 1,
-        Some('m') => 60,
-        Some('h') => 3_600,
-        Some('d') => 86_400,
-        _ => return Err(EXPECTED_FORMAT.to_owned()),
-    };
-    let count = text[..text.len() - 1].parse::<u32>();
-    match count {
-        Ok(count @ 1..) => Ok(Duration::from_secs(u64::from(count) * unit)),
-        _ => Err(EXPECTED_FORMAT.to_owned()),
+    let duration = seconds(text).filter(|it| *it > 0).map(Duration::from_secs);
+    duration.ok_or_else(|| EXPECTED_FORMAT.to_owned())
+}
+
+/// Parses the seconds for which something is kept. They may be 0.
+pub(crate) fn parse_keep(text: &str) -> Result<u64, String> {
+    match seconds(text).ok_or(EXPECTED_FORMAT)? {
+        seconds if seconds <= KEEP_DAYS_MAX * DAY_S => Ok(seconds),
+        _ => Err(format!(
+            "the longest time is {KEEP_DAYS_MAX}d; give that or less"
+        )),
     }
 }
 
-/// Parses the seconds for which something is kept. They may be 0, or months and years.
-pub(crate) fn parse_keep(text: &str) -> Result<u64, String> {
-    let (count, unit) = text.split_at(
-        text.find(|it: char| !it.is_ascii_digit() && it != '+')
-            .unwrap_or(text.len()),
-    );
+fn seconds(text: &str) -> Option<u64> {
+    let unit = text.trim_start_matches(|it: char| it.is_ascii_digit() || it == '+');
     let unit_s = match unit.trim() {
-        "s" => Some(1),
-        "m" => Some(60),
-        "h" => Some(3_600),
-        "d" | "day" | "days" => Some(DAY_S),
-        "w" | "week" | "weeks" => Some(7 * DAY_S),
-        "mo" | "month" | "months" => Some(31 * DAY_S),
-        "y" | "year" | "years" => Some(365 * DAY_S),
-        _ => (text == "0").then_some(0),
+        "s" => 1,
+        "m" => 60,
+        "h" => 3_600,
+        "d" | "day" | "days" => DAY_S,
+        "w" | "week" | "weeks" => 7 * DAY_S,
+        "mo" | "month" | "months" => 31 * DAY_S,
+        "y" | "year" | "years" => 365 * DAY_S,
+        _ => return (text == "0").then_some(0),
     };
-    match count
-        .parse::<u64>()
-        .ok()
-        .zip(unit_s)
-        .map(|it| it.0.saturating_mul(it.1))
-    {
-        Some(seconds) if seconds <= KEEP_DAYS_MAX * DAY_S => Ok(seconds),
-        Some(_) => Err(format!(
-            "the longest time is {KEEP_DAYS_MAX}d; give that or less"
-        )),
-        None => Err("expected a whole number and a unit, such as 12h, 30d, 4w, 6mo or 1y".into()),
-    }
+    let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+    // Callers convert it to milliseconds.
+    Some(u64::from(count) * unit_s).filter(|it| it / DAY_S <= u32::MAX.into())
 }
 
 /// Formats seconds in the largest unit that divides them.
@@ -74,7 +61,8 @@ mod tests {
     fn parses_whole_positive_durations_only() {
         assert_eq!(parse("15s"), Ok(Duration::from_secs(15)));
         assert_eq!(parse("30d"), Ok(Duration::from_secs(30 * 86_400)));
-        for wrong in ["", "s", "15", "0s", "-1s", "1.5h", "15 s", "1ä"] {
+        assert_eq!(parse("1 week"), parse("7d"));
+        for wrong in ["", "s", "15", "0s", "-1s", "1.5h", "0", "1ä"] {
             assert_eq!(parse(wrong), Err(EXPECTED_FORMAT.to_owned()), "{wrong}");
         }
     }
