@@ -26,15 +26,19 @@ repeat() {
     for port in "${jobs[@]}"; do wait "$port"; done
 }
 
+# bench OPERATION: calls each board over JSON-RPC.
+bench() {
+    printf '127.0.0.1:%s\n' 3840{0,1,2} | xargs -P 3 -n 1 "$binary" bench --clients 20 \
+        --keys 3000 --rate 700 --seconds 30 --operation "$1" --node
+}
+
 load() {
-    local operation
-    for operation in put get; do
-        printf '127.0.0.1:%s\n' 3840{0,1,2} | xargs -P 3 -n 1 "$binary" bench --clients 20 \
-            --keys 3000 --rate 700 --seconds 30 --operation $operation --node
-    done
+    bench put
+    bench get
     repeat 2000 16 /kv/strong/ --request PUT --data 1234567890
     repeat 2000 16 /kv/strong/
-    "$binary" call set_key_history '["sensor/", 86400]' --node 127.0.0.1
+    "$binary" call set_key_history '["", 86400]' --node 127.0.0.1
+    bench put
     repeat 15000 16 /kv/sensor/ --request PUT --data 21.5
     repeat 1000 4 /kv/sensor/ --get --data 'history&step_ms=60000'
     "$binary" call set_bucket '["box"]' --node 127.0.0.1

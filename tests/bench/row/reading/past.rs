@@ -2,7 +2,8 @@
 //! Row 85: the disk, the memory and the charts of a month of twenty sensors.
 //!
 //! A put cannot be backdated, so the values are written as fast as possible. The chart of a day
-//! is that of a further sensor, which has only a day's values.
+//! is that of a further sensor, which has only a day's values. No home writes at that rate, so for
+//! the memory the boards are then restarted, and take durable readings one at a time.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use roundel::cli::bench::load::Operation;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -32,12 +34,14 @@ const VALUES_A_DAY: usize = 17_280;
 const DAYS: usize = 30;
 /// The puts of one request while a ring is filled.
 const BATCH: usize = 60;
+/// The durable readings of each sensor after the restart. They fill the memtables several times.
+const LATER_VALUES: usize = 1_000;
 /// The steps of a chart.
 const STEPS: u64 = 360;
 
 const NATS: &str = "NATS";
 const EMPTY: &str = "empty ring";
-const RESTARTED: &str = "after a restart";
+const FILLED: &str = "after the filling";
 const ONE_DAY: &str = "a day";
 
 const READ: (&str, &str) = ("time to read 17,280 values", "ms");
@@ -60,7 +64,7 @@ pub const MONTH_ROW: Row = Row {
     goals: &[
         Goal::within(MONTH, DISK.0, 30.0),
         Goal::at_most(MONTH, MEMORY.0, 1.5, EMPTY),
-        Goal::compare(MONTH, MEMORY.0, EMPTY).for_system(RESTARTED),
+        Goal::compare(MONTH, MEMORY.0, EMPTY).for_system(FILLED),
         Goal::compare(MONTH, ANONYMOUS.0, EMPTY),
         Goal::at_most(MONTH, CHART.0, 3.0, ONE_DAY).when_quiet(),
     ],
@@ -163,23 +167,36 @@ fn month(context: &Context) -> Result<Vec<Figure>, Fault> {
     let step_ms = start.elapsed().as_millis() as u64 / STEPS + 1;
     // The buffers are written, and the compactions end.
     std::thread::sleep(Duration::from_secs(10));
-    let chart = |ring: &Ring, sensor: usize| {
+    let chart = |ring: &Ring, sensor: usize, later: usize| {
         let params = json!({"key": sensor_key(sensor), "step_ms": step_ms});
-        event_loop(query(ring, params, batches_a_day * BATCH * days_of(sensor)))
+        let count = batches_a_day * BATCH * days_of(sensor) + later;
+        event_loop(query(ring, params, count))
     };
     for rep in context.repetitions() {
         for (system, sensor) in rotated(&[(ROUNDEL, rep % SENSORS), (ONE_DAY, SENSORS)], rep) {
-            figures.add(MONTH, system, CHART, chart(&ring, *sensor)?);
+            figures.add(MONTH, system, CHART, chart(&ring, *sensor, 0)?);
         }
     }
-    add_memory(&mut figures, ROUNDEL, &ring)?;
+    add_memory(&mut figures, FILLED, &ring)?;
     let values = batches_a_day * BATCH * (DAYS * SENSORS + 1);
     let bytes = disk_bytes(&ring.dir().join("node-1"))?;
     figures.add(MONTH, ROUNDEL, DISK, bytes as f64 / values as f64);
     ring.kill_and_restart()?;
     ring.settle()?;
-    chart(&ring, 0)?;
-    add_memory(&mut figures, RESTARTED, &ring)?;
+    keep_history(&ring, "sensor/", 0)?;
+    let report = async {
+        let mut sensors = Sensor::all(&ring, SENSORS, SENSORS, 1).await?;
+        for number in 0..LATER_VALUES * SENSORS {
+            sensors[number % SENSORS].once(0).await?;
+        }
+        Ok::<_, Fault>(())
+    };
+    event_loop(report)?;
+    for rep in context.repetitions() {
+        chart(&ring, rep % SENSORS, LATER_VALUES)?;
+        std::thread::sleep(Duration::from_secs(1));
+        add_memory(&mut figures, ROUNDEL, &ring)?;
+    }
     Ok(figures.into_vec())
 }
 
