@@ -50,7 +50,7 @@ const CACHE_BYTES: u64 = 256 * 1_024;
 /// Target size of a table. The second level holds several tables and is rewritten every few
 /// memtables. With fjall's default of 64 MiB, a store of 100 MB would be rewritten completely for
 /// every 4 MB written.
-const TABLE_BYTES: u64 = 4 * 1_024 * 1_024;
+pub(super) const TABLE_BYTES: u64 = 4 * 1_024 * 1_024;
 /// Maximum size of the journals: the minimum that fjall accepts, and the amount replayed at start.
 const JOURNALS_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
 /// The number of sealed memtables at which a commit waits for the flush worker. fjall itself waits
@@ -294,6 +294,12 @@ impl Db {
     /// Returns the sequence number of the last write to the metas, which nearly every group has.
     pub fn last_seqno(&self) -> Option<u64> {
         self.metas.tree.get_highest_seqno()
+    }
+
+    /// Returns the sequence number below which no reader needs a record that was replaced.
+    pub fn seqno_safe_to_drop(&self) -> u64 {
+        let snapshots = &self.database.supervisor.snapshot_tracker;
+        snapshots.get_seqno_safe_to_gc()
     }
 
     /// Returns an estimate of the number of items, which also counts old versions.

@@ -82,6 +82,14 @@ impl KeyState {
         }
     }
 
+    /// Returns the size of the value, if the database holds one.
+    fn value_bytes(self) -> Option<u64> {
+        match self {
+            KeyState::Record(it) if !it.tombstone && !it.is_large => Some(it.size as u64),
+            _ => None,
+        }
+    }
+
     /// Returns the key's contribution to the digest of its cell.
     fn digest(self, key: &Key) -> u128 {
         self.version()
@@ -138,6 +146,8 @@ pub(super) struct GroupChange {
     pub dirty: bool,
     /// Bytes of keys and records written.
     pub bytes: u64,
+    /// Bytes of the values that were removed from the database.
+    pub removed_bytes: u64,
     /// The change of the store's totals.
     pub counts: Counts,
     /// The high-water timestamp to persist with the group.
@@ -179,6 +189,7 @@ impl<'a> Group<'a> {
             change: GroupChange {
                 dirty: false,
                 bytes: 0,
+                removed_bytes: 0,
                 counts: Counts::default(),
                 high_water,
                 records: Vec::new(),
@@ -436,6 +447,9 @@ impl<'a> Group<'a> {
             self.change.counts.add(slot.after.counts(&key), 1);
             self.change.counts.add(slot.before.counts(&key), -1);
             self.change.bytes += key.as_str().len() as u64;
+            if slot.after.value_bytes().is_none() {
+                self.change.removed_bytes += slot.before.value_bytes().unwrap_or(0);
+            }
             self.change.tree_lost |= slot.before == KeyState::Unreadable;
             let digest = slot.after.digest(&key);
             let replaced = slot.digest.unwrap_or_else(|| slot.before.digest(&key));

@@ -38,6 +38,7 @@ mod block_writer;
 mod cache;
 mod committed;
 mod committer;
+mod compaction;
 pub mod copy;
 mod db;
 mod entry;

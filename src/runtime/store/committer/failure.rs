@@ -40,6 +40,8 @@ impl Committer {
                 // After an error the database refuses the next commit, which reports it.
                 let _ = read_lock(&self.shared.db).as_ref().map(Db::trim_metas);
             }
+            let free_bytes = self.space.free_bytes().unwrap_or(0);
+            self.compactor.check(&self.shared, free_bytes);
             if *self.shared.is_raised.borrow() && self.may_have_lost_blocks() {
                 self.shared.blocks.send(Job::Start);
             }

@@ -28,6 +28,7 @@ use roundel_base::version::Stamp;
 
 use self::gathering::Expected;
 use super::block_writer::{INTERNAL, Job, MOVED};
+use super::compaction::Compactor;
 use super::db::{Db, OpenError, PREVIOUS};
 use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
@@ -44,6 +45,7 @@ pub(super) struct Committer {
     keep_format: bool,
     space: Space,
     markers: Markers,
+    compactor: Compactor,
     shared: Arc<Shared>,
     queue: mpsc::Receiver<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
@@ -86,6 +88,7 @@ impl Committer {
             keep_format: options.keep_format,
             space: Space::new(path.to_owned(), options.free_space),
             markers: Markers::beside(path),
+            compactor: Compactor::default(),
             shared,
             queue,
             replies: replies.clone(),
@@ -325,6 +328,7 @@ impl Committer {
         if change.dirty {
             self.failures_in_a_row = 0;
             self.space.record_written(change.bytes);
+            self.compactor.removed_bytes += change.removed_bytes;
         }
         let mut counts = *lock(&self.shared.counts);
         counts.add(change.counts, 1);

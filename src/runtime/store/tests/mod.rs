@@ -12,6 +12,7 @@ use roundel_base::item::{Item, Key, Record, Value};
 use roundel_base::store::{Change, ItemFilter, META_DAMAGE};
 use roundel_base::version::Version;
 
+mod compaction;
 mod damage;
 mod failure;
 mod journal;
