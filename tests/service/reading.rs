@@ -200,3 +200,27 @@ fn event_stream_has_the_current_values_and_then_the_changes() {
         assert_eq!(lines, expected);
     });
 }
+
+#[test]
+fn history_that_fills_the_ring_is_reported_until_it_is_purged() {
+    let is_reported = async || {
+        sleep(SECOND * 150).await;
+        let health = insist(0, "get_health", json!({})).await;
+        let mut alerts = health["alerts"].as_array().unwrap().iter();
+        alerts.any(|it| it["code"] == "history_fills_ring")
+    };
+    run(1, 2, async move {
+        add_ring(2).await;
+        FIRST.with_ring(|ring| {
+            (ring.nodes.iter_mut()).for_each(|it| it.capacity_bytes = Some(20 << 20));
+        });
+        keep("camera/", 86_400).await;
+        assert!(!is_reported().await);
+        for _ in 0..100 {
+            put("camera/door", "x".repeat(200_000)).await;
+        }
+        assert!(is_reported().await);
+        insist(0, "purge_key_history", json!(["camera/"])).await;
+        assert!(!is_reported().await);
+    });
+}

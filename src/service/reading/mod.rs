@@ -197,6 +197,5 @@ async fn purge_key_history(
             break;
         }
     }
-    room::forget(service);
     Ok(result)
 }

@@ -16,26 +16,30 @@ const SIGNIFICANT_PART: u64 = 100;
 #[derive(Debug, Default)]
 pub(crate) struct ReadingState(AtomicU64);
 
-/// Counts the segments if half of the room that is left would be too little.
-pub(super) async fn count(service: &Service) -> Result<(), CallError> {
+/// Counts the segments if half of the room that is left would be too little. `counted_at` is the
+/// size of the ring's data at the last count, which holds until that has changed significantly.
+pub(super) async fn count(service: &Service, counted_at: &mut u64) -> Result<(), CallError> {
     let Ok(usage) = service.objects().recent_usage().await else {
         return Ok(());
     };
-    let mut bytes = 0;
-    if is_room_low(stored_bytes(&usage), usage.writable_bytes / 2) {
-        let mut walk = Segments::below("");
+    if !is_room_low(stored_bytes(&usage), usage.writable_bytes / 2) {
+        *counted_at = 0;
+        forget(service);
+    } else if usage.bytes.abs_diff(*counted_at) > *counted_at / SIGNIFICANT_PART {
+        let (mut walk, mut bytes) = (Segments::below(""), 0);
         while let Some(page) = walk.next(service.board()).await? {
             let sizes = page
                 .iter()
                 .map(|it| it.name.as_str().len() + it.bytes.len());
             bytes += sizes.sum::<usize>() as u64;
         }
+        *counted_at = usage.bytes;
+        service.shared.readings.0.store(bytes, Relaxed);
     }
-    service.shared.readings.0.store(bytes, Relaxed);
     Ok(())
 }
 
-/// Forgets the count, because segments were removed or none are kept any more.
+/// Forgets the count, because there is room or no history is kept any more.
 pub(super) fn forget(service: &Service) {
     service.shared.readings.0.store(0, Relaxed);
 }

@@ -21,6 +21,8 @@ use crate::{BoardHandle, Service};
 
 /// The marks of an age differ by at least this part of it, which bounds their number.
 const PRECISION: u64 = 50;
+/// The interval at which the ring's room is checked.
+const ROOM_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The ring's running time, as it is stored.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -59,10 +61,10 @@ impl RunningTime {
 /// Runs the upkeep for as long as the board does. Without rules it only waits.
 pub async fn run(service: Service) {
     let (mut program, key) = (service.env().program.clone(), key::before(RUNNING_TIME));
-    let mut counted_since = None;
+    let (mut counted_since, mut counted_at) = (None, 0);
     loop {
         while Rules::of(&program.borrow_and_update()).0.is_empty() {
-            counted_since = None;
+            (counted_since, counted_at) = (None, 0);
             super::room::forget(&service);
             if program.changed().await.is_err() {
                 return;
@@ -76,9 +78,12 @@ pub async fn run(service: Service) {
         } else {
             counted_since = None;
         }
-        let _ = super::room::count(&service).await;
-        let period = role.map_or(Duration::from_secs(60), |it| it.period());
-        service.sleep(period).await;
+        let until = service.now().time + role.map_or(ROOM_INTERVAL, |it| it.period());
+        while service.now().time < until {
+            let _ = super::room::count(&service, &mut counted_at).await;
+            let left = until.since(service.now().time);
+            service.sleep(left.min(ROOM_INTERVAL)).await;
+        }
     }
 }
 
