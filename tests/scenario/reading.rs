@@ -184,6 +184,26 @@ fn buffer_is_written_before_a_stop_and_after_an_outage() {
 }
 
 #[test]
+fn board_that_is_shut_down_last_keeps_its_buffer() {
+    for size in [2, 3, 5] {
+        let mut world = formed(size);
+        keep_history(&mut world, "s/", 600);
+        let names = ["s/a", "s/b", "s/c", "s/d", "s/e"];
+        assert!(names.iter().all(|name| put(&mut world, 0, name, 1)));
+        for board in (0..size).rev() {
+            world.request(board, Call::Pause).unwrap();
+            world.kill(board);
+            world.run_for(SECOND * 5);
+        }
+        (0..size).for_each(|board| world.start(board));
+        world.run_for(SECOND * 90);
+        for name in names {
+            assert_eq!(values(&mut world, 1, name), [1], "{name} of {size}");
+        }
+    }
+}
+
+#[test]
 fn board_that_leaves_writes_its_buffer_first() {
     let mut world = formed(3);
     keep_history(&mut world, "s/", 600);

@@ -3,7 +3,7 @@
 //! A buffered put draws its version and joins its segment at once. A flush writes each segment with
 //! its last record, under that version, so a later write through another board still wins. Until
 //! then only gets through this board see the value. While a flush fails, puts are not buffered, so
-//! their clients learn of the fault.
+//! their clients learn of the fault. A board that stops without a quorum writes what it can.
 
 use super::*;
 use crate::board::bucket::outcome::primary_of;
@@ -101,10 +101,8 @@ impl Bucket {
             && cx.leaving == Leaving::No
             && !(cx.may_repeat_stamps() || expiry::awaits_clocks(cx));
         let replicas = cx.view().filter(|_| is_allowed)?.target(&key.point());
-        let online = replicas.iter().filter(|id| cx.is_online(id)).count();
-        let has_quorum = online >= crate::replication::needed(replicas.len(), Consistency::Quorum);
-        let version =
-            (has_quorum || cx.lone().is_some()).then(|| expiry::next_version(cx, ttl_s))?;
+        let degraded = !replicas.iter().all(|id| cx.is_online(id));
+        let version = has_quorum(cx, key).then(|| expiry::next_version(cx, ttl_s))?;
         let version = version.filter(|it| !cx.is_future(it.stamp))?;
         let Place(number, _) = readings.append(cx, key, version.stamp, value);
         let value = Some(value.detached());
@@ -118,7 +116,7 @@ impl Bucket {
             version,
             existed: false,
             coverage: Coverage {
-                degraded: online < replicas.len(),
+                degraded,
                 is_buffered: true,
                 ..Coverage::default()
             },
@@ -140,8 +138,11 @@ impl Bucket {
             }
             let call = cx.out.internal_call();
             (readings.buffer.flushes).insert(call, (number, record.version));
-            let write = OperationKind::WriteAt(record);
-            self.launch(cx, call, write, key, Consistency::Quorum);
+            let consistency = match readings.buffer.is_stopping && !has_quorum(cx, &key) {
+                true => Consistency::One,
+                false => Consistency::Quorum,
+            };
+            self.launch(cx, call, OperationKind::WriteAt(record), key, consistency);
         }
     }
 
@@ -188,4 +189,14 @@ impl Bucket {
         buffer.stop = (!buffer.flushes.is_empty()).then_some(call);
         buffer.stop.is_some()
     }
+}
+
+/// Returns whether enough replicas of a key are online for a write.
+fn has_quorum(cx: &mut Context, key: &Key) -> bool {
+    let replicas = cx.view().map(|view| view.target(&key.point()));
+    let has_majority = replicas.is_some_and(|replicas| {
+        let online = replicas.iter().filter(|id| cx.is_online(id)).count();
+        online >= crate::replication::needed(replicas.len(), Consistency::Quorum)
+    });
+    has_majority || cx.lone().is_some()
 }
