@@ -158,6 +158,24 @@ fn follower_gets_the_current_values_and_then_each_kind_of_change() {
 }
 
 #[test]
+fn follower_sees_an_expiry_while_no_quorum_can_remove_the_value() {
+    for size in [2, 3] {
+        let (mut world, mut followers) = (formed(size), [Follower::new(0, "s/")]);
+        put(&mut world, 0, "s/a", 1);
+        put_for(&mut world, 0, "s/t", 30).unwrap();
+        run_with(&mut world, &mut followers, SECOND);
+        (1..size).for_each(|board| world.kill(board));
+        run_with(&mut world, &mut followers, SECOND * 25);
+        assert_eq!(followers[0].shown(), "s/a=1 s/t=1");
+        run_with(&mut world, &mut followers, SECOND * 10);
+        let listings = followers[0].listings;
+        assert_eq!(followers[0].shown(), "s/a=1");
+        run_with(&mut world, &mut followers, SECOND * 30);
+        assert_eq!(followers[0].listings, listings);
+    }
+}
+
+#[test]
 fn wide_prefix_includes_the_strong_keys() {
     let (mut world, mut followers) = (formed(3), [Follower::new(1, "")]);
     put(&mut world, 0, "strong/a", 1);

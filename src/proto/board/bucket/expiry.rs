@@ -7,6 +7,8 @@
 //! One wrong clock must remove nothing. So a board that has heard no other board's clock also waits
 //! until it has run for the value's whole time to live, unless it is the only one in its ring.
 //!
+//! Followers are told at the deadline, because the tombstone may have to wait for a quorum.
+//!
 //! The tombstone's version is directly above the value's (`base/expiry`), so it is the same from
 //! every board, and removes no later write.
 
@@ -195,14 +197,25 @@ impl Bucket {
             && cx.now.time >= cx.started + SETTLE_TIME
             && !(cx.is_discarding || cx.rejoin != Rejoin::No);
         if let Some(now_ms) = cx.median_ms().filter(|_| is_settled) {
+            let mut removals = Vec::new();
             while !self.operations.background.is_full() {
-                match self.deadlines.queue.first().filter(|it| it.0 <= now_ms) {
-                    Some((_, key)) => self.remove_value(cx, key.clone(), now_ms),
-                    None => {
-                        self.deadlines.continue_pass(cx, now_ms);
-                        break;
-                    }
-                }
+                let Some((_, key)) = self.deadlines.queue.first().filter(|it| it.0 <= now_ms)
+                else {
+                    self.deadlines.continue_pass(cx, now_ms);
+                    break;
+                };
+                let Queued {
+                    version, due_ms, ..
+                } = self.deadlines.queued[key];
+                removals.extend((Some(due_ms) == deadline_ms(&version)).then(|| Commit {
+                    key: key.clone(),
+                    version: tombstone_of(version),
+                    is_removal: true,
+                }));
+                self.remove_value(cx, key.clone(), now_ms);
+            }
+            if !removals.is_empty() {
+                cx.notify(Notice::DeadlinesPassed(removals));
             }
         }
         self.deadlines.arm(cx);

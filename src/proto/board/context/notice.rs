@@ -188,6 +188,8 @@ pub(in crate::board) enum Notice {
     TimerFinished { name: String, version: Version },
     /// This board, as the leader, has removed strong keys whose leases expired.
     KeysExpired { keys: Vec<Key>, version: Version },
+    /// Values in this board's store have expired, and these tombstones are to follow.
+    DeadlinesPassed(Vec<roundel_wire::peer::follow::Commit>),
     /// This board, as the leader, has removed strong keys for a call of etcd's API.
     KeysRemoved { keys: Vec<Key>, version: Version },
     /// The ring is raised, so a call that was waiting for that can run.

@@ -217,6 +217,7 @@ impl Board {
             Notice::KeysExpired { keys, version } => {
                 self.scheduler.on_keys_expired(cx, keys, version);
             }
+            Notice::DeadlinesPassed(removals) => self.follow.on_commits(cx, removals),
             Notice::KeysRemoved { keys, version } => {
                 self.scheduler.on_keys_removed(cx, keys, version);
             }

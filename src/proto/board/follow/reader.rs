@@ -23,6 +23,7 @@ const RETRY_TIME: Duration = Duration::from_secs(1);
 const WATCH_TIME: Duration = Duration::from_secs(10);
 
 /// Says whether the log has every change since the last poll.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Progress {
     Continuous,
     Gap,
@@ -35,6 +36,8 @@ struct Changed {
     version: Option<Version>,
     /// The latest tombstone among them.
     removal: Option<Version>,
+    /// A read after that tombstone has failed.
+    has_failed: bool,
 }
 
 #[derive(Debug)]
@@ -87,7 +90,12 @@ impl Reader {
         for commit in commits {
             let version = Some(commit.version);
             let removal = version.filter(|_| commit.is_removal);
-            self.queue(commit.key, Changed { version, removal });
+            let changed = Changed {
+                version,
+                removal,
+                has_failed: false,
+            };
+            self.queue(commit.key, changed);
         }
         let fits = self.order.len() <= CHANGED_MAX;
         if !fits {
@@ -109,20 +117,21 @@ impl Reader {
             new
         });
         known.version = known.version.filter(|it| Some(*it) == new.version);
-        known.removal = known.removal.max(new.removal);
+        (known.removal, known.has_failed) =
+            (known.removal, known.has_failed).max((new.removal, new.has_failed));
     }
 
     /// Handles the results that have arrived, and starts further reads.
     pub(super) fn poll(&mut self, cx: &mut Context, log: &mut Log, has_strong: bool) -> Progress {
-        let mut index = 0;
+        let (mut index, mut progress) = (0, Progress::Continuous);
         while let Some((call, ..)) = self.running.get(index) {
             match cx.out.take_answer(*call) {
-                Some(result) => self.on_read(cx, index, result, log),
+                Some(result) => progress = progress.max(self.on_read(cx, index, result, log)),
                 None => index += 1,
             }
         }
         self.start_reads(cx, log, has_strong);
-        self.strong.poll(cx, log, has_strong)
+        progress.max(self.strong.poll(cx, log, has_strong))
     }
 
     fn start_reads(&mut self, cx: &mut Context, log: &Log, has_strong: bool) {
@@ -159,21 +168,30 @@ impl Reader {
         index: usize,
         result: Result<Reply, CallError>,
         log: &mut Log,
-    ) {
-        let (_, key, Some(changed)) = self.running.swap_remove(index) else {
-            return;
+    ) -> Progress {
+        let (_, key, Some(mut changed)) = self.running.swap_remove(index) else {
+            return Progress::Continuous;
         };
         let (version, value) = match (result, changed.removal) {
             (Ok(Reply::Value { value, version, .. }), _) => (version, Some(value)),
             (Err(CallError::NotFound), Some(removal)) => (removal, None),
             // The value has not reached a quorum yet, or has expired. Another commit will follow.
-            (Err(CallError::NotFound), None) => return,
+            (Err(CallError::NotFound), None) => return Progress::Continuous,
             _ => {
                 self.paused_until = cx.now.time + RETRY_TIME;
-                return self.queue(key, changed);
+                // A listing needs no quorum, so the followers still learn that the value is gone.
+                let is_first = changed.removal.is_some() && !changed.has_failed;
+                changed.has_failed |= is_first;
+                self.queue(key, changed);
+                return if is_first {
+                    Progress::Gap
+                } else {
+                    Progress::Continuous
+                };
             }
         };
         log.push(key, Record { version, value });
+        Progress::Continuous
     }
 }
 
