@@ -242,10 +242,10 @@ pub const DESCRIPTION_FETCHES_MAX: usize = 8;
 pub const DESCRIPTION_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Event subscriptions in total. Each may hold a connection and a few events.
-pub const GENA_SUBSCRIPTIONS_MAX: usize = 32;
-/// Subscriptions of one host: enough for two control points that watch every service. Three hosts
+pub const GENA_SUBSCRIPTIONS_MAX: usize = 48;
+/// Subscriptions of one host: enough for three control points that watch every service. Three hosts
 /// at their limit leave room for a fourth.
-pub const GENA_SUBSCRIPTIONS_PER_SOURCE_MAX: usize = 8;
+pub const GENA_SUBSCRIPTIONS_PER_SOURCE_MAX: usize = 12;
 /// Callback URLs stored per subscription; they are tried in order.
 pub const GENA_CALLBACKS_MAX: usize = 2;
 /// Bytes of a CALLBACK: a URL for each network of the subscriber.

@@ -14,8 +14,9 @@
 //!
 //! An event that reaches none of the subscriber's URLs is lost, which shows as a gap in SEQ. A slow
 //! subscriber loses its oldest event. A subscription ends when it is cancelled or expires, after a
-//! few consecutive lost events, or when the subscriber rejects the SID. A host at its limit loses
-//! its oldest subscription, because control points often exit without cancelling theirs.
+//! few consecutive lost events, or when the subscriber rejects the SID. Control points often exit
+//! without cancelling, so a host at its limit loses a subscription. To tell which one is dead, a
+//! host that nears the limit is sent the current values again.
 //!
 //! ```text
 //!            subscribe           initial event           change
@@ -44,6 +45,9 @@ use roundel_wire::ssdp::Location;
 
 #[cfg(test)]
 mod tests;
+
+/// A host with this many subscriptions has room for only one more control point.
+const PROBED_FROM: usize = limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX * 2 / 3;
 
 /// Identifies a service by its index in the list passed to [`Publisher::new`].
 pub type Topic = usize;
@@ -356,10 +360,20 @@ impl Publisher {
     /// Ends the oldest subscription of a host that is at its limit; first one that loses events.
     fn make_room_for(&mut self, host: IpAddr) {
         let own = || self.subscriptions.iter().filter(|it| it.1.source == host);
-        if own().count() >= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX
+        let count = own().count();
+        if count >= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX
             && let Some((oldest, _)) = own().min_by_key(|it| (it.1.failures == 0, it.1.granted_at))
         {
             self.subscriptions.remove(&oldest.clone());
+        }
+        let is_probed = |it: &&mut Subscription| {
+            let is_quiet = it.initial_at.is_none() && it.delivery.is_none() && it.queue.is_empty();
+            it.source == host && is_quiet && count >= PROBED_FROM
+        };
+        for subscription in self.subscriptions.values_mut().filter(is_probed) {
+            if let Some(values) = current_values(&self.topics[subscription.topic]) {
+                subscription.push(values);
+            }
         }
     }
 
@@ -478,12 +492,7 @@ impl Publisher {
             if subscription.initial_at.is_none_or(|at| at > now) || subscription.lacks_own_value() {
                 continue;
             }
-            let topic = &self.topics[subscription.topic];
-            let values: Option<Vec<_>> = topic
-                .iter()
-                .map(|variable| Some((variable.name, variable.value.clone()?)))
-                .collect();
-            if let Some(values) = values {
+            if let Some(values) = current_values(&self.topics[subscription.topic]) {
                 subscription.initial_at = None;
                 subscription.push(values);
             }
@@ -554,6 +563,12 @@ impl Publisher {
         let most = per_source.values().max().copied().unwrap_or_default();
         assert!(most <= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX);
     }
+}
+
+/// Returns the values of all variables of a service, if they are known.
+fn current_values(topic: &[Variable]) -> Option<Vec<(&'static str, String)>> {
+    let values = topic.iter().map(|it| Some((it.name, it.value.clone()?)));
+    values.collect()
 }
 
 fn duration(seconds: u32) -> Duration {

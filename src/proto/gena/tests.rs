@@ -334,13 +334,13 @@ fn subscriptions_are_limited_to_32_and_cancelling_frees_one() {
 }
 
 #[test]
-fn ninth_subscription_of_a_host_replaces_its_oldest() {
+fn host_at_its_limit_loses_its_oldest_subscription() {
     let mut harness = Harness::new();
     let subscribe = |harness: &mut Harness| {
         harness.run(MS);
         harness.subscribed(RING)
     };
-    let mut sids: Vec<_> = (0..8).map(|_| subscribe(&mut harness)).collect();
+    let mut sids: Vec<_> = (0..12).map(|_| subscribe(&mut harness)).collect();
     // A renewal shows that the control point still runs, and a refused request ends nothing.
     harness.renew(RING, &sids[0]).unwrap();
     let refused = harness.subscribe(RING, "<http://192.0.2.8:80/n>");
@@ -348,6 +348,28 @@ fn ninth_subscription_of_a_host_replaces_its_oldest() {
     sids.push(subscribe(&mut harness));
     let ended = sids.iter().filter(|sid| !harness.publisher.has(sid));
     assert_eq!(Vec::from_iter(ended), [&sids[1]]);
+}
+
+#[test]
+fn running_control_point_outlives_those_that_have_exited() {
+    let mut harness = Harness::new();
+    let mut running = Vec::new();
+    for _ in 0..6 {
+        let sids = [(); 4].map(|()| harness.subscribed(RING));
+        if running.is_empty() {
+            running.extend(sids.clone());
+        }
+        harness.sample();
+        harness.run(300 * MS);
+        for Notify { sid, seq, .. } in std::mem::take(&mut harness.sent) {
+            let outcome = match running.contains(&sid) || sids.contains(&sid) {
+                true => Outcome::Taken,
+                false => Outcome::Failed,
+            };
+            harness.publisher.handle_delivered(&sid, seq, outcome);
+        }
+        assert!(running.iter().all(|sid| harness.publisher.has(sid)));
+    }
 }
 
 #[test]

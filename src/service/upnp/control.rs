@@ -205,8 +205,8 @@ impl Service {
             && let Some(link) = self.scripts().link_of(caller)
         {
             error.reason = format!(
-                "this link has the scope '{}' for the keys that begin with {:?}; use such a Key or \
-                 Prefix, or create another link under Access on the web page",
+                "this link has the scope '{}' for the keys that begin with {:?}; for other keys or \
+                 actions, create another link under Access on the web page",
                 self.granted_scope(caller),
                 link.prefix()
             );

@@ -112,11 +112,11 @@ async fn subscription_by_datagram_is_refused() {
 }
 
 #[tokio::test]
-async fn a_hosts_ninth_subscription_replaces_its_first() {
+async fn host_at_its_limit_loses_its_first_subscription() {
     let board = board();
     let first = subscribe_directly(&board).await;
     tokio::time::sleep(Duration::from_millis(1)).await;
-    for _ in 0..8 {
+    for _ in 0..12 {
         subscribe_directly(&board).await;
     }
     let renewal = send(&board, "SUBSCRIBE", &[("SID", &first)]).await;
