@@ -174,6 +174,7 @@ pub async fn run_burnt() {
     for offset_ms in 1..4 {
         add_segment("s/camera", start_ms + offset_ms, 256 * 1_024).await;
     }
+    insist(HOME, "set_published", json!(["s/", true])).await;
     let key = share().await;
     for round in 0..3 {
         report(round * 30..round * 30 + 30).await;
@@ -206,6 +207,8 @@ pub async fn run_burnt() {
         insist(NEW_HOME, "list_key_histories", json!({})).await,
         rules
     );
+    let published = insist(NEW_HOME, "get_published", json!({})).await;
+    assert_eq!(published["prefixes"], json!(["public/", "s/"]));
     let past = insist(NEW_HOME, "get_key_history", json!({"key": SENSORS[0]})).await;
     assert!(past["readings"].as_array().unwrap().len() >= 24 + 90);
     let restored = deadline(NEW_HOME, "guest").await.flatten().unwrap();

@@ -180,6 +180,9 @@ async fn finish_ring(
     }
     let text = match found.only_keys {
         true => format!("restored the keys and scripts from {site}"),
+        false if copy.objects == 0 && !state::is_partial(copy) => {
+            format!("restored the ring from {site}; it had no files")
+        }
         false => format!("restored {} from {site}", contents(copy)),
     };
     if !args.client.json {

@@ -26,6 +26,8 @@ const AUTOMATIC: [&str; 3] = ["timers", "triggers", "routes"];
 pub struct PortableSettings {
     buckets: BTreeMap<String, BucketSettings>,
     default_history: Option<History>,
+    /// The prefixes of the keys that anybody may read.
+    published: Vec<String>,
     /// The parameters of `set_program`.
     program: Map<String, Value>,
 }
@@ -92,8 +94,11 @@ impl Portable<'_> {
         }
         let mut program = self.program_lists();
         program.retain(|list, _| has_scripts && list != "devices");
+        let mut published = self.0.published_prefixes();
+        published.retain(|_| has_scripts);
         Ok(PortableSettings {
             buckets,
+            published,
             default_history: History::chosen(objects.default_history().await?),
             program,
         })
@@ -150,6 +155,10 @@ impl Portable<'_> {
         {
             let params = json!({"default": true, "keep_s": keep_s, "warn": warn});
             self.apply("set_history", &params, context).await?.ok();
+        }
+        for prefix in &settings.published {
+            let params = json!({"prefix": prefix, "public": true});
+            self.apply("set_published", &params, context).await?.ok();
         }
         self.import_scripts(settings, context).await
     }
