@@ -61,9 +61,9 @@ impl Release {
             }
             Release::WithoutFormat(board) => {
                 let wording = Wording::new(
-                    format!("{board} is testing an update, so it cannot join this ring"),
-                    "Wait up to ten minutes, until its test is over and it joins.",
-                    "This ring has a newer storage format. That board keeps its data.",
+                    format!("{board} cannot join, because this ring has a newer storage format"),
+                    "Update it on its own web page, or wait ten minutes if you just did.",
+                    "A board joins once it has tested its update. It keeps its data meanwhile.",
                 );
                 own("release_without_format", "CannotStoreFiles", wording)
             }
