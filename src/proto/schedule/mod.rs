@@ -120,6 +120,8 @@ struct Rule {
     overflowed: Option<Time>,
     /// When the rule was last found to be behind, on any board.
     behind: Option<Time>,
+    /// The failures in a row that each board has reported, this one included.
+    failures: BTreeMap<Id, u32>,
     /// When a postponed run was last recorded.
     postponed: Option<Time>,
     skipped: u64,
@@ -267,6 +269,9 @@ impl Scheduler {
         if !gone.is_empty() {
             self.last_loss = Some(now.time);
             self.on_boards_lost(&gone);
+            for rule in self.rules.values_mut() {
+                rule.failures.retain(|id, _| !gone.contains(id));
+            }
         }
         self.report_partitions(now, &before);
         self.update_order(now, &gone);
@@ -310,6 +315,11 @@ impl Scheduler {
             wire::ScheduleMessage::Behind(name) => {
                 if let Some(rule) = self.rules.get_mut(&name) {
                     rule.behind = Some(now.time);
+                }
+            }
+            wire::ScheduleMessage::Fails(name, count) => {
+                if let Some(rule) = self.rules.get_mut(&name) {
+                    rule.failures.insert(from, count);
                 }
             }
             wire::ScheduleMessage::Overflowed(name) => {
@@ -417,6 +427,7 @@ impl Scheduler {
             is_parallel: false,
             overflowed: None,
             behind: None,
+            failures: BTreeMap::new(),
             postponed: None,
             skipped: 0,
             last_started: None,
@@ -433,12 +444,14 @@ impl Scheduler {
     /// is only known while it runs.
     fn handle_edits(&mut self, program: &Program) {
         let callees = program.definitions();
-        let callees = callees.filter(|(_, it, _)| !matches!(it.kind, Kind::Timer | Kind::Trigger));
+        let kinds = [Kind::Method, Kind::Alias, Kind::Route, Kind::Device];
+        let callees = callees.filter(|(_, it, _)| kinds.contains(&it.kind));
         let callees: Vec<Version> = callees.map(|(.., version)| version).collect();
         if callees != self.callees {
             self.callees = callees;
             for rule in self.rules.values_mut() {
                 (rule.backoff, rule.is_parallel) = (Streaks::default(), false);
+                rule.failures.clear();
             }
         }
     }

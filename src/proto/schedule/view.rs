@@ -8,12 +8,24 @@ use roundel_base::program::firing::ScheduleView;
 use roundel_base::time::Now;
 
 const MINUTE_MS: u64 = 60_000;
+/// Number of consecutive failures after which a rule is reported to the owner.
+pub(super) const FAILURES_REPORTED: u32 = 3;
 /// An overflow is reported for this long, so that one at night is seen the next day.
 const OVERFLOW_TIME: Duration = Duration::from_secs(24 * 3_600);
 /// A lag is reported for this long. It is checked again after each run, which may take a minute.
 const BEHIND_TIME: Duration = Duration::from_secs(90);
 
 impl Scheduler {
+    /// The rules that fail repeatedly on some board, each with its failures in a row.
+    pub fn failing(&self, now: Now) -> impl Iterator<Item = (&str, u32)> {
+        self.rules.iter().filter_map(move |(name, rule)| {
+            let others = rule.failures.iter().filter(|it| *it.0 != self.me);
+            let own = rule.backoff.worst(now.time).failures;
+            let count = others.map(|it| *it.1).fold(own, u32::max);
+            (count >= FAILURES_REPORTED).then_some((name.as_str(), count))
+        })
+    }
+
     /// The triggers that are behind on some board.
     pub fn behind(&self, now: Now) -> impl Iterator<Item = &str> {
         let is_recent = move |at| now.time.since(at) < BEHIND_TIME;

@@ -78,6 +78,9 @@ pub enum ScheduleMessage {
     },
     /// This trigger has fallen behind on the sender. From protocol 11 on.
     Behind(String),
+    /// The runs of this rule have failed so often in a row on the sender, or 0 if they no longer
+    /// do. From protocol 11 on.
+    Fails(String, u32),
 }
 
 /// A key that was written or removed.

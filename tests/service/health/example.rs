@@ -202,7 +202,7 @@ fn software() -> Vec<Problem> {
         Strong::NotAdopted(names(), 1), Strong::NearLimit(Limit::Keys, 85),
     ];
     let scripts = [
-        Script::Fails { name: "lamp".into(), failures: 5, wait: Duration::from_secs(60) },
+        Script::Fails { name: "lamp".into(), failures: 5 },
         Script::FallsBehind("lamp".into()),
         Script::DropsChanges("lamp".into()),
         Script::NamesUnknown(vec![("lamp".into(), "switch".into())]),

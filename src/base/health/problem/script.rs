@@ -1,19 +1,16 @@
 //! Timers, triggers and routes that cannot do their work.
 
-use std::time::Duration;
-
 use crate::health::alert::{Action, Alert, AlertKind as K};
 use crate::health::board::Reader;
 use crate::health::wording::{Wording, some_of};
 
+const TOO_SLOW: &str =
+    "Mend its method if that fails, and otherwise make it faster or write less often.";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Script {
     /// A timer or trigger keeps failing on this board, and is retried after `wait`.
-    Fails {
-        name: String,
-        failures: u32,
-        wait: Duration,
-    },
+    Fails { name: String, failures: u32 },
     /// The runs of this trigger start late, or its queue is half full.
     FallsBehind(String),
     /// The queue of this trigger was full.
@@ -28,17 +25,9 @@ impl Script {
     // Long function: one arm for each problem.
     pub(super) fn describe(&self, _: Reader<'_>) -> Alert {
         let alert = match self {
-            Script::Fails {
-                name,
-                failures,
-                wait,
-            } => {
+            Script::Fails { name, failures } => {
                 let wording = Wording::new(
-                    format!(
-                        "Script {name:?} has failed {failures} times in a row and will be retried \
-                         in {} s",
-                        wait.as_secs()
-                    ),
+                    format!("Script {name:?} has failed {failures} times in a row"),
                     "Read its log under Automations on the web page.",
                     format!(
                         "See `roundel script log {name}` for the cause, or stop it with `roundel \
@@ -55,7 +44,7 @@ impl Script {
             Script::FallsBehind(name) => {
                 let wording = Wording::new(
                     format!("Trigger {name:?} is falling behind"),
-                    "Write less often, or make its method faster.",
+                    TOO_SLOW,
                     format!(
                         "Changes wait for 30 s or more, or its queue is half full. A full queue \
                          drops changes. `roundel script log {name}` shows its runs. This message \
@@ -72,7 +61,7 @@ impl Script {
             Script::DropsChanges(name) => {
                 let wording = Wording::new(
                     format!("Trigger {name:?} has dropped changes in the last 24 hours"),
-                    "Write less often, or make its method faster.",
+                    TOO_SLOW,
                     "Its queue was full (1,024 changes or 2 MiB). Setting the trigger again clears \
                      this message.",
                 );

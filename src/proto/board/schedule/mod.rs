@@ -9,7 +9,6 @@ mod sweep;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use self::sweep::Sweep;
 use super::context::{Context, Notice, Phase, StorePurpose, Timer};
@@ -57,30 +56,17 @@ impl Ring for ReplicaLookup<'_> {
     }
 }
 
-/// Number of consecutive failures after which a rule is reported to the owner.
-const FAILURES_REPORTED: u32 = 3;
-
 impl Scheduling {
     /// Returns the problems of rules that fail repeatedly, are behind or have dropped changes.
     pub(super) fn problems(&self, now: Now) -> impl Iterator<Item = Problem> {
-        let mut failing = self.machine.views(now);
-        failing.retain(|view| view.failures >= FAILURES_REPORTED);
-        // The delays after failures are no reason to write less often.
-        let behind = self.machine.behind(now);
-        let behind =
-            Vec::from_iter(behind.filter(|name| failing.iter().all(|it| it.name != *name)));
-        let failing = failing.into_iter().map(|view| Script::Fails {
-            name: view.name,
-            failures: view.failures,
-            wait: Duration::from_millis(view.waits_ms.unwrap_or_default()),
+        let failing = self.machine.failing(now);
+        let failing = failing.map(|(name, failures)| Script::Fails {
+            name: name.to_owned(),
+            failures,
         });
-        let overflowed = self.machine.overflowed(now);
+        let (behind, overflowed) = (self.machine.behind(now), self.machine.overflowed(now));
         failing
-            .chain(
-                behind
-                    .into_iter()
-                    .map(|name| Script::FallsBehind(name.to_owned())),
-            )
+            .chain(behind.map(|name| Script::FallsBehind(name.to_owned())))
             .chain(overflowed.map(|name| Script::DropsChanges(name.to_owned())))
             .map(Problem::from)
     }
@@ -242,7 +228,7 @@ impl Scheduling {
         }
         while let Some(output) = self.machine.poll() {
             match output {
-                Output::Send(to, Wire::Behind(_))
+                Output::Send(to, Wire::Behind(_) | Wire::Fails(..))
                     if cx.roster_contact(&to).is_none_or(is_last_release) => {}
                 Output::Send(to, message) => send(cx, &to, message),
                 Output::Answer(call) => cx.out.answer(call, Ok(Reply::Done)),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{ActiveRun, Phase, RunKey, RunKind, RunRequest};
+use crate::schedule::view::FAILURES_REPORTED;
 use crate::schedule::{MisfireReason, Output, Ring, RunOutcome, Scheduler, Wake};
 use roundel_base::id::Id;
 use roundel_base::program::firing::{Cause, Firing};
@@ -170,6 +171,16 @@ impl Scheduler {
                 RunOutcome::Done => backoff.succeed(key),
                 RunOutcome::Failed => backoff.fail(now.time, key, active.request.since),
                 RunOutcome::Refused | RunOutcome::Postponed => {}
+            }
+            let count = backoff.worst(now.time).failures;
+            let count = if count >= FAILURES_REPORTED { count } else { 0 };
+            if rule.failures.insert(self.me, count).unwrap_or(0) != count {
+                for id in self.peers() {
+                    self.send(
+                        id,
+                        wire::ScheduleMessage::Fails(run_key.name.clone(), count),
+                    );
+                }
             }
         }
         if ended != RunOutcome::Refused || !self.pass_on(now, run_key, &active, ring) {

@@ -107,6 +107,7 @@ fn program_variant(body: &program::Body) -> u8 {
             schedule::ScheduleMessage::Overflowed(_) => 13,
             schedule::ScheduleMessage::Delays { .. } => 14,
             schedule::ScheduleMessage::Behind(_) => 15,
+            schedule::ScheduleMessage::Fails(..) => 16,
         },
     }
 }
@@ -215,7 +216,7 @@ fn every_variant_is_generated() {
     let drawn: std::collections::BTreeSet<_> = (0..20_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 9 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 36 + 16 + 3 + 1 + 15 + 4 + 3 + 2 + 2 + 3 + 3 + 1,
+        18 + 9 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 36 + 17 + 3 + 1 + 15 + 4 + 3 + 2 + 2 + 3 + 3 + 1,
         "{drawn:?}"
     );
 }

@@ -235,6 +235,29 @@ fn a_queue_of_changes_that_all_fail_is_a_series_of_failures() {
 }
 
 #[test]
+fn every_board_reports_a_failing_trigger_until_it_succeeds() {
+    let fails = |_, _, firing: &_| match key_of(firing).0 {
+        "2/good" => RunOutcome::Done,
+        _ => RunOutcome::Failed,
+    };
+    let mut world = calm(trigger(""), 5, fails);
+    let failing = |world: &World| {
+        let boards = world.boards.iter().enumerate();
+        let counts = boards.map(|(index, it)| it.scheduler.failing(world.clock(index)).count());
+        counts.sum::<usize>()
+    };
+    for _ in 0..5 {
+        world.put(0, "2/bad", 1);
+        world.run_for(20_000);
+    }
+    assert_eq!(failing(&world), BOARDS);
+    world.run_for(3_600_000);
+    world.put(0, "2/good", 1);
+    world.run_for(1_000);
+    assert_eq!(failing(&world), 0);
+}
+
+#[test]
 fn a_failing_key_delays_only_itself_until_a_method_is_edited() {
     let mut world = calm(trigger(""), 5, |_, _, firing| match key_of(firing).0 {
         "2/bad" => RunOutcome::Failed,

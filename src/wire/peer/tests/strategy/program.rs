@@ -148,6 +148,7 @@ fn schedule_message() -> impl Strategy<Value = ScheduleMessage> {
         any::<u64>().prop_map(|number| ScheduleMessage::Blocked { number }),
         text(12).prop_map(ScheduleMessage::Overflowed),
         text(12).prop_map(ScheduleMessage::Behind),
+        (text(12), any::<u32>()).prop_map(|(name, count)| ScheduleMessage::Fails(name, count)),
         (any::<Option<u64>>(), vec(delay_state(), 0..3))
             .prop_map(|(number, states)| ScheduleMessage::Delays { number, states }),
     ]
