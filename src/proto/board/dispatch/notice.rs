@@ -79,6 +79,7 @@ impl Board {
                 self.files.on_peer_down(cx, &id);
                 self.integrity.handle_event(cx, DataEvent::PeerOffline(id));
                 self.pair.on_offline(cx, &id);
+                self.bucket.flush_readings(cx);
                 self.on_peer_failed(&id);
                 self.member.remove_former_identities(&mut self.cx);
             }

@@ -3,7 +3,8 @@
 //! A buffered put draws its version and joins its segment at once. A flush writes each segment with
 //! its last record, under that version, so a later write through another board still wins. Until
 //! then only gets through this board see the value. While a flush fails, puts are not buffered, so
-//! their clients learn of the fault. A board that stops without a quorum writes what it can.
+//! their clients learn of the fault. The boards of a ring are often switched off in turn, so each
+//! board that goes offline causes a flush, and without a quorum one replica suffices.
 
 use super::*;
 use crate::board::bucket::outcome::primary_of;
@@ -138,9 +139,9 @@ impl Bucket {
             }
             let call = cx.out.internal_call();
             (readings.buffer.flushes).insert(call, (number, record.version));
-            let consistency = match readings.buffer.is_stopping && !has_quorum(cx, &key) {
-                true => Consistency::One,
-                false => Consistency::Quorum,
+            let consistency = match has_quorum(cx, &key) {
+                true => Consistency::Quorum,
+                false => Consistency::One,
             };
             self.launch(cx, call, OperationKind::WriteAt(record), key, consistency);
         }
@@ -167,6 +168,8 @@ impl Bucket {
                 true => readings.flush_within(cx, RETRY_TIME),
                 false => readings.mark_written(number, version),
             }
+            // A later flush of the same readings may have succeeded first.
+            readings.buffer.has_failed &= !readings.buffer.waiting.is_empty();
         }
         let is_done = readings.buffer.flushes.is_empty();
         if let Some(id) = readings.buffer.stop.take_if(|_| is_done) {
