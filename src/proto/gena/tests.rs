@@ -314,7 +314,7 @@ fn callback_keeps_the_zone_and_unmaps_ipv4() {
 }
 
 #[test]
-fn subscriptions_are_limited_to_32_and_cancelling_frees_one() {
+fn subscriptions_are_limited_to_48_and_cancelling_frees_one() {
     let mut harness = Harness::new();
     let mut of_host = |host: usize| {
         let callback = format!("<http://192.0.2.{host}:80/n>");
@@ -326,7 +326,7 @@ fn subscriptions_are_limited_to_32_and_cancelling_frees_one() {
         });
         harness.request_from(&format!("192.0.2.{host}:40000"), RING, request.unwrap())
     };
-    let sids: Vec<_> = (0..32).map(|n| of_host(1 + n % 4).unwrap().sid).collect();
+    let sids: Vec<_> = (0..48).map(|n| of_host(1 + n % 4).unwrap().sid).collect();
     assert_eq!(of_host(5), Err(Refused::Full));
     harness.cancel(RING, &sids[9]).unwrap();
     assert!(harness.subscribe(RING, "<http://192.0.2.7:80/n>").is_ok());

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use super::backoff::FAILURES_REPORTED;
 use super::run::RunKey;
 use super::{On, Scheduler, When, timer, zone};
 use roundel_base::program::firing::ScheduleView;
 use roundel_base::time::Now;
 
 const MINUTE_MS: u64 = 60_000;
-/// Number of consecutive failures after which a rule is reported to the owner.
-pub(super) const FAILURES_REPORTED: u32 = 3;
 /// An overflow is reported for this long, so that one at night is seen the next day.
 const OVERFLOW_TIME: Duration = Duration::from_secs(24 * 3_600);
 /// A lag is reported for this long. It is checked again after each run, which may take a minute.
