@@ -17,7 +17,7 @@ macro_rules! page {
     };
 }
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -114,10 +114,10 @@ struct Step {
     parts: Vec<String>,
 }
 
-/// The commands of all `sh` blocks, in order.
+/// The commands of all `sh` blocks, in order, each after the page's function `rpc` if it has one.
 fn steps(text: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
-    let (mut inside, mut open) = (false, false);
+    let (mut inside, mut open, mut function) = (false, false, String::new());
     for (number, line) in text.lines().enumerate() {
         if line.starts_with("```") {
             inside = line == "```sh";
@@ -125,6 +125,8 @@ fn steps(text: &str) -> Vec<Step> {
             let step = steps.last_mut().expect("an answer follows a command");
             let parts = said.split(" … ").map(|part| part.trim_matches(' '));
             step.parts.extend(parts.map(str::to_owned));
+        } else if inside && line.starts_with("rpc() {") {
+            function = format!("{line}\n");
         } else if inside && (open || !line.is_empty() && !line.starts_with('#')) {
             let ends = |step: &Step| !step.command.contains("<<'END'") || line == "END";
             let is_text = open && !steps.last().is_none_or(ends);
@@ -134,7 +136,7 @@ fn steps(text: &str) -> Vec<Step> {
                 Some(step) => step.command = format!("{}\n{line}", step.command),
                 None => steps.push(Step {
                     line: number + 1,
-                    command: line.to_owned(),
+                    command: format!("{function}{line}"),
                     parts: Vec::new(),
                 }),
             }
@@ -346,17 +348,7 @@ fn manual_commands_produce_documented_output() {
 }
 
 #[test]
-fn manual_lists_every_method_with_curl_example() {
-    let curls = steps(page("docs/reference/methods.md")).into_iter();
-    let curls: Vec<Step> = curls.filter(|it| it.command.starts_with("curl ")).collect();
-    for method in roundel::node::method_table().methods() {
-        let named = format!("\"method\":\"{}\"", method.name);
-        assert!(
-            curls.iter().any(|step| step.command.contains(&named)),
-            "no curl line of the manual calls {}",
-            method.name
-        );
-    }
+fn every_command_shows_its_answer() {
     for (name, text) in PAGES {
         let silent = steps(text).into_iter().find(|step| step.parts.is_empty());
         assert_eq!(
@@ -366,11 +358,23 @@ fn manual_lists_every_method_with_curl_example() {
     }
 }
 
+/// What the tables have said so far, and need not repeat.
+#[derive(Default)]
+struct Said {
+    /// The last description of each parameter.
+    params: BTreeMap<&'static str, &'static str>,
+    /// The first method with each result.
+    results: BTreeMap<String, &'static str>,
+}
+
 /// Returns a method's line in a table of the reference page, in Markdown.
-fn table_row(method: &Method) -> String {
+fn table_row(method: &Method, said: &mut Said) -> String {
     let describe = |it: &Param| {
         let optional = if it.required { "" } else { "?" };
-        format!("`{}`{optional}: {}", it.name, it.doc)
+        match said.params.insert(it.name, it.doc) == Some(it.doc) {
+            true => format!("`{}`{optional}", it.name),
+            false => format!("`{}`{optional}: {}", it.name, it.doc),
+        }
     };
     let params = match method.takes() {
         Takes::Anything => "anything".to_owned(),
@@ -378,25 +382,30 @@ fn table_row(method: &Method) -> String {
         Takes::Params(params) => Vec::from_iter(params.iter().map(describe)).join(", "),
     };
     let (name, scope, result) = (method.name, method.scope, method.result_summary());
+    let result = match *said.results.entry(result.to_string()).or_insert(name) {
+        first if first != name && result.len() > 30 => format!("as `{first}`"),
+        _ => format!("`{result}`"),
+    };
     format!(
-        "| `{name}` | {scope} | {params} | `{result}` | {} |\n",
+        "| `{name}` | {scope} | {params} | {result} | {} |\n",
         method.doc
     )
 }
 
 /// Returns the page with a table before each block of examples: the methods that it is the first to
-/// call.
+/// call. Every method must have an example.
 fn with_tables(text: &str) -> String {
     const HEAD: &str =
         "| Method | Scope | Parameters | Result | What it does |\n|---|---|---|---|---|\n";
     let mut unlisted = roundel::node::method_table().methods().to_vec();
+    let mut said = Said::default();
     let paragraphs = text.split("\n\n").filter(|it| !it.starts_with(HEAD));
     let paragraphs = paragraphs.map(|paragraph| {
-        let is_called = |name| paragraph.contains(&format!("\"method\":\"{name}\""));
+        let words = Vec::from_iter(paragraph.split_whitespace());
         let called = unlisted.extract_if(.., |it| {
-            paragraph.starts_with("```sh") && is_called(it.name)
+            paragraph.starts_with("```sh") && words.windows(2).any(|two| two == ["rpc", it.name])
         });
-        match String::from_iter(called.map(table_row)) {
+        match String::from_iter(called.map(|it| table_row(it, &mut said))) {
             rows if rows.is_empty() => paragraph.to_owned(),
             rows => format!("{HEAD}{rows}\n{paragraph}"),
         }
