@@ -2,7 +2,8 @@
 //!
 //! fjall drops a removed value only when later writes push its tombstone down to that value's
 //! level. A ring that is full takes none. So once a large part of the items has been removed, a
-//! thread rewrites their tables.
+//! thread rewrites their tables. What was removed before a start is unknown, so the thread also
+//! looks once after it, if the tables are larger than the free space.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,8 +18,8 @@ use super::db::{Db, TABLE_BYTES};
 
 /// Less than this is not worth a compaction.
 const REMOVED_BYTES_MIN: u64 = 8 << 20;
-/// A compaction writes at most this many bytes for each one that was removed.
-const AMPLIFICATION_MAX: u64 = 4;
+/// Nor is less than this part of the tables.
+const REMOVED_PART: u64 = 4;
 /// The bytes that a table adds to a record, at most.
 const RECORD_OVERHEAD_BYTES: u64 = 32;
 /// A meta that never has a value.
@@ -29,36 +30,36 @@ const UNUSED_META: &str = ".unused";
 pub(super) struct Compactor {
     /// The bytes of the values that were removed since the last compaction or the start.
     pub removed_bytes: u64,
-    /// The same at the last check.
-    checked_bytes: u64,
+    /// The same at the last check; `None` before the first.
+    checked_bytes: Option<u64>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Compactor {
     /// Starts a compaction if much was removed, and little since the last call.
     pub fn check(&mut self, shared: &Arc<Shared>, free_bytes: u64) {
-        let recent_bytes = self.removed_bytes - self.checked_bytes;
-        self.checked_bytes = self.removed_bytes;
-        let is_due = self.removed_bytes >= REMOVED_BYTES_MIN
-            && recent_bytes < REMOVED_BYTES_MIN / 8
-            && self.thread.as_ref().is_none_or(JoinHandle::is_finished)
-            && (read_lock(&shared.db).as_ref())
-                .is_some_and(|it| it.items.disk_space() <= self.removed_bytes * AMPLIFICATION_MAX);
-        if is_due {
-            let shared = shared.clone();
+        let table_bytes = (read_lock(&shared.db).as_ref()).map_or(0, |it| it.items.disk_space());
+        let is_due = match self.checked_bytes.replace(self.removed_bytes) {
+            None => table_bytes > free_bytes.max(REMOVED_BYTES_MIN),
+            Some(checked_bytes) => {
+                self.removed_bytes >= REMOVED_BYTES_MIN.max(table_bytes / REMOVED_PART)
+                    && self.removed_bytes - checked_bytes < REMOVED_BYTES_MIN / 8
+            }
+        };
+        if is_due && self.thread.as_ref().is_none_or(JoinHandle::is_finished) {
+            // The new tables are written before the old ones go, beside other writes. If they would
+            // be as large, nothing is gained.
+            let (shared, room_bytes) = (shared.clone(), table_bytes.min(free_bytes / 2));
             let run = move || {
                 let db = read_lock(&shared.db);
-                // The new tables are written before the old ones go, beside other writes.
-                let db = db.as_ref().filter(|it| fits(it, &shared, free_bytes / 2));
+                let db = db.as_ref().filter(|it| fits(it, &shared, room_bytes));
                 if let Some(Err(error)) = db.map(compact) {
                     tracing::warn!(%error, "cannot free the space of removed keys");
                 }
             };
             let builder = thread::Builder::new().name("store compact".to_owned());
-            *self = Compactor {
-                thread: builder.spawn(run).ok(),
-                ..Compactor::default()
-            };
+            (self.removed_bytes, self.checked_bytes) = (0, Some(0));
+            self.thread = builder.spawn(run).ok();
         }
     }
 }

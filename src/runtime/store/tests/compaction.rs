@@ -1,10 +1,20 @@
 //! The space of removed values returns without further writes.
 
 use super::*;
+use crate::store::compaction::Compactor;
 use crate::store::db::allocated_bytes;
 
 #[test]
 fn removed_values_leave_the_tables_and_the_others_stay() {
+    remove_and_wait(false);
+}
+
+#[test]
+fn start_with_little_room_frees_what_was_removed_before_it() {
+    remove_and_wait(true);
+}
+
+fn remove_and_wait(restarts: bool) {
     let temp = tempfile::tempdir().unwrap();
     let mut fixture = Fixture::open(temp.path());
     let value = "v".repeat(50_000);
@@ -16,6 +26,11 @@ fn removed_values_leave_the_tables_and_the_others_stay() {
     assert!(table_bytes() > 12 << 20, "{}", table_bytes());
     let removals = (10..400).map(|number| remove(&number.to_string(), 2));
     fixture.commit(removals.collect()).unwrap();
+    if restarts {
+        drop(fixture);
+        fixture = Fixture::open(temp.path());
+        Compactor::default().check(&fixture.store.shared, 4 << 20);
+    }
     let deadline = std::time::Instant::now() + 2 * REPLY_TIMEOUT;
     while table_bytes() > 1 << 20 {
         assert!(std::time::Instant::now() < deadline, "{}", table_bytes());
