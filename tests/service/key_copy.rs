@@ -208,7 +208,9 @@ pub async fn run_burnt() {
         rules
     );
     let published = insist(NEW_HOME, "get_published", json!({})).await;
-    assert_eq!(published["prefixes"], json!(["public/", "s/"]));
+    assert_eq!(published["prefixes"], json!(["public/"]));
+    let note = site(NEW_HOME, "its note", |_| true).await["ring_restore"]["note"].to_string();
+    assert!(note.contains(r#"again under Keys: \"s/\""#), "{note}");
     let past = insist(NEW_HOME, "get_key_history", json!({"key": SENSORS[0]})).await;
     assert!(past["readings"].as_array().unwrap().len() >= 24 + 90);
     let restored = deadline(NEW_HOME, "guest").await.flatten().unwrap();

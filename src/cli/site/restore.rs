@@ -181,7 +181,7 @@ async fn finish_ring(
     let text = match found.only_keys {
         true => format!("restored the keys and scripts from {site}"),
         false if copy.objects == 0 && !state::is_partial(copy) => {
-            format!("restored the ring from {site}; it had no files")
+            format!("restored the keys and settings from {site}; the ring had no files")
         }
         false => format!("restored {} from {site}", contents(copy)),
     };

@@ -105,7 +105,7 @@ impl Portable<'_> {
     }
 
     /// Applies settings to the restored buckets, each under its new name. A new ring also gets the
-    /// empty buckets, and the scripts whose names are free. Returns a note about the scripts.
+    /// empty buckets, and the scripts whose names are free. Returns what is left to the owner.
     ///
     /// # Errors
     /// If the ring cannot store them now. A repetition does no harm.
@@ -156,11 +156,14 @@ impl Portable<'_> {
             let params = json!({"default": true, "keep_s": keep_s, "warn": warn});
             self.apply("set_history", &params, context).await?.ok();
         }
-        for prefix in &settings.published {
-            let params = json!({"prefix": prefix, "public": true});
-            self.apply("set_published", &params, context).await?.ok();
-        }
-        self.import_scripts(settings, context).await
+        // The new ring may have private keys below these prefixes.
+        let prefixes = Vec::from_iter(settings.published.iter().map(|it| format!("{it:?}")));
+        let note = (!prefixes.is_empty()).then(|| {
+            let list = prefixes.join(", ");
+            format!("Keys are private until you publish them again under Keys: {list:.300}.")
+        });
+        let scripts = self.import_scripts(settings, context).await?;
+        Ok((scripts.into_iter().chain(note)).reduce(|first, second| format!("{first} {second}")))
     }
 
     /// Adds the scripts whose names are free, and returns a note about them.
