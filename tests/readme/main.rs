@@ -360,7 +360,7 @@ fn every_command_shows_its_answer() {
 
 /// What the tables have said so far, and need not repeat.
 #[derive(Default)]
-struct Said {
+struct EarlierRows {
     /// The last description of each parameter.
     params: BTreeMap<&'static str, &'static str>,
     /// The first method with each result.
@@ -368,10 +368,10 @@ struct Said {
 }
 
 /// Returns a method's line in a table of the reference page, in Markdown.
-fn table_row(method: &Method, said: &mut Said) -> String {
+fn table_row(method: &Method, earlier: &mut EarlierRows) -> String {
     let describe = |it: &Param| {
         let optional = if it.required { "" } else { "?" };
-        match said.params.insert(it.name, it.doc) == Some(it.doc) {
+        match earlier.params.insert(it.name, it.doc) == Some(it.doc) {
             true => format!("`{}`{optional}", it.name),
             false => format!("`{}`{optional}: {}", it.name, it.doc),
         }
@@ -382,7 +382,7 @@ fn table_row(method: &Method, said: &mut Said) -> String {
         Takes::Params(params) => Vec::from_iter(params.iter().map(describe)).join(", "),
     };
     let (name, scope, result) = (method.name, method.scope, method.result_summary());
-    let result = match *said.results.entry(result.to_string()).or_insert(name) {
+    let result = match *earlier.results.entry(result.to_string()).or_insert(name) {
         first if first != name && result.len() > 30 => format!("as `{first}`"),
         _ => format!("`{result}`"),
     };
@@ -398,14 +398,14 @@ fn with_tables(text: &str) -> String {
     const HEAD: &str =
         "| Method | Scope | Parameters | Result | What it does |\n|---|---|---|---|---|\n";
     let mut unlisted = roundel::node::method_table().methods().to_vec();
-    let mut said = Said::default();
+    let mut earlier = EarlierRows::default();
     let paragraphs = text.split("\n\n").filter(|it| !it.starts_with(HEAD));
     let paragraphs = paragraphs.map(|paragraph| {
         let words = Vec::from_iter(paragraph.split_whitespace());
         let called = unlisted.extract_if(.., |it| {
             paragraph.starts_with("```sh") && words.windows(2).any(|two| two == ["rpc", it.name])
         });
-        match String::from_iter(called.map(|it| table_row(it, &mut said))) {
+        match String::from_iter(called.map(|it| table_row(it, &mut earlier))) {
             rows if rows.is_empty() => paragraph.to_owned(),
             rows => format!("{HEAD}{rows}\n{paragraph}"),
         }

@@ -11,8 +11,6 @@ use roundel_base::item::Key;
 use roundel_base::rate;
 use roundel_base::time::Time;
 
-/// Number of consecutive failures after which a rule is reported to the owner.
-pub(super) const FAILURES_REPORTED: u32 = 3;
 /// The wait after the first failure.
 const WAIT_MIN: Duration = Duration::from_secs(1);
 /// The longest wait. A key's failures are forgotten this long after its wait has ended.

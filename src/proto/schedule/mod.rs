@@ -62,6 +62,9 @@ use roundel_base::time::{Now, Time};
 use roundel_base::version::Version;
 use roundel_wire::peer::schedule as wire;
 
+/// Number of consecutive failures after which a rule is reported to the owner.
+const FAILURES_REPORTED: u32 = 3;
+
 /// The longest chain of runs that cause each other. Longer chains are treated as loops.
 const HOPS_MAX: u8 = 8;
 /// The number of boards that know of a firing: the one that runs it, and two backups.

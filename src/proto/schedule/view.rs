@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use super::backoff::FAILURES_REPORTED;
 use super::run::RunKey;
-use super::{On, Scheduler, When, timer, zone};
+use super::{FAILURES_REPORTED, On, Scheduler, When, timer, zone};
 use roundel_base::program::firing::ScheduleView;
 use roundel_base::time::Now;
 

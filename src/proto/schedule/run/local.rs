@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::{ActiveRun, Phase, RunKey, RunKind, RunRequest};
-use crate::schedule::backoff::FAILURES_REPORTED;
-use crate::schedule::{MisfireReason, Output, Ring, RunOutcome, Scheduler, Wake};
+use crate::schedule::{
+    FAILURES_REPORTED, MisfireReason, Output, Ring, RunOutcome, Scheduler, Wake,
+};
 use roundel_base::id::Id;
 use roundel_base::program::firing::{Cause, Firing};
 use roundel_base::time::Now;
