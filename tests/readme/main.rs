@@ -358,7 +358,7 @@ fn every_command_shows_its_answer() {
     }
 }
 
-/// What the tables have said so far, and need not repeat.
+/// The descriptions in earlier rows of the tables, which later rows omit.
 #[derive(Default)]
 struct EarlierRows {
     /// The last description of each parameter.
