@@ -16,9 +16,9 @@ use roundel_base::sync::read_lock;
 use super::Shared;
 use super::db::{Db, TABLE_BYTES};
 
-/// Less than this is not worth a compaction.
+/// A compaction starts only after this many bytes were removed.
 const REMOVED_BYTES_MIN: u64 = 8 << 20;
-/// Nor is less than this part of the tables.
+/// The removed bytes must also reach the size of the tables divided by this.
 const REMOVED_PART: u64 = 4;
 /// The bytes that a table adds to a record, at most.
 const RECORD_OVERHEAD_BYTES: u64 = 32;

@@ -105,7 +105,7 @@ impl Portable<'_> {
     }
 
     /// Applies settings to the restored buckets, each under its new name. A new ring also gets the
-    /// empty buckets, and the scripts whose names are free. Returns what is left to the owner.
+    /// empty buckets, and the scripts whose names are free. Returns a note for the owner.
     ///
     /// # Errors
     /// If the ring cannot store them now. A repetition does no harm.
